@@ -9,7 +9,7 @@ import pytest
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Checkout, Selection
-from rosterd_ctl.project.model import Storage
+from rosterd_ctl.project.model import External, Storage
 from rosterd_ctl.project.sources import Sources
 from testbed.containers.lab import needs_lab
 
@@ -123,3 +123,17 @@ def test_ssh_key_of_a_build_is_read_with_the_files_that_compose_implies(file, va
     Path(".env").write_text(variables)
     _, config, _ = Checkout(Selection()).read()
     assert config["services"]["web"]["build"]["target"] == "live"
+
+
+def test_external_names_are_read_without_the_secrets_and_also_if_unused():
+    Path(".env").write_text("STAGE=live\n")
+    volumes = """volumes:
+  db: {external: true, name: "${STAGE}_db"}
+  bare: {external: true}
+  older: {external: {name: older_form}}
+  own: {external: false}
+  plain:
+networks: {proxy: {external: true, name: "${COMPOSE_PROJECT_NAME}-proxy"}}
+"""
+    Path("compose.yaml").write_text(PROJECT.replace("${KEY}", "${KEY:?}") + volumes)
+    assert Checkout(Selection()).external("shop") == External(("bare", "live_db", "older_form"), ("shop-proxy",))

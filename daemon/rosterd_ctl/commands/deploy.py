@@ -12,9 +12,11 @@ from rosterd_ctl.commands.session import Session
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning.plan import Request
 from rosterd_ctl.project.checkout import Checkout
+from rosterd_ctl.project.model import Project
 from rosterd_ctl.project.sources import Sources
 from rosterd_ctl.remote import local_images
 from rosterd_ctl.remote.hosts import platform_of
+from rosterd_ctl.remote.running import PROJECT, HostState
 from rosterd_ctl.state.history import History
 from rosterd_ctl.transfer.resolve import resolve_project
 
@@ -50,7 +52,19 @@ def deploy(session: Session, named: Sequence[str], *, skips_migrations: bool, al
         request = replace(request, inactive=checkout.inactive_services())
     if any(container.release is None for container in seen.containers):
         request = replace(request, config_hashes=checkout.config_hashes())
+    if _has_unused_resources(seen.states, project):
+        request = replace(request, unused_external=checkout.external(project.name))
     release_version(session, request, checkout.commit(), allows_new_data=allows_new_data)
+
+
+def _has_unused_resources(hosts: Sequence[HostState], project: Project) -> bool:
+    """Return whether the project has created a volume or a network that none of its services uses now."""
+    used = {*project.volumes, *(network["name"] for network in project.networks.values())}
+    for host in hosts:
+        for name, described in (*host.volumes.items(), *host.networks.items()):
+            if name not in used and (described.get("Labels") or {}).get(PROJECT) == project.name:
+                return True
+    return False
 
 
 def _doubts(checkout: Checkout, history: History) -> list[str]:

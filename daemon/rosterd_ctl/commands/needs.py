@@ -74,6 +74,8 @@ class Needs:
     connects: Connects
     search: Search = Search.NONE
     recovery: Recovery = Recovery.NEVER
+    reads_external: bool = False
+    """It deletes volumes or networks, so it has to know which ones the file calls external."""
     on_replaces_all_hosts: bool = False
     """Otherwise --on replaces only `x-rosterd.hosts`, and the balancers and the hosts of single services stay."""
     accepts_empty_name: bool = False

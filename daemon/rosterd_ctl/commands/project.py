@@ -10,7 +10,7 @@ from rosterd_ctl.commands.needs import Needs, Option, Reads
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Checkout, Selection, Targets
-from rosterd_ctl.project.model import Document
+from rosterd_ctl.project.model import Document, External
 
 EMPTY_NAME: Final = "the name after -p is empty: give the project's name, or leave -p out"
 
@@ -25,6 +25,7 @@ class ChosenProject:
     config: Document = field(default_factory=dict)
     written: Document = field(default_factory=dict)
     has_empty_name: bool = False
+    external: External = field(default_factory=External)
 
 
 def choose_project(command: str, needs: Needs, selection: Selection, *, has_empty_name: bool) -> ChosenProject:
@@ -34,6 +35,11 @@ def choose_project(command: str, needs: Needs, selection: Selection, *, has_empt
     chosen = replace(_read(needs, selection), has_empty_name=has_empty_name)
     for line in _notes_on_options(command, needs, chosen):
         print_message(line)
+    if needs.reads_external and chosen.checkout.has_project:
+        try:
+            chosen = replace(chosen, external=chosen.checkout.external(chosen.targets.name))
+        except Refused as error:
+            print_message(f"warning: only the records on the hosts can tell which volumes are external. {error}")
     return chosen
 
 

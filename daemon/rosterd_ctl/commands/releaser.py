@@ -17,6 +17,7 @@ from rosterd_ctl.apply.rollout import Rollout
 from rosterd_ctl.apply.snapshot import require_room
 from rosterd_ctl.apply.verify import Fault, Observation
 from rosterd_ctl.commands.change import Change, Question
+from rosterd_ctl.commands.external import record_external
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message, print_table
 from rosterd_ctl.errors import CtlError
@@ -65,6 +66,7 @@ class Releaser(Change):
         """Print the plan, and carry it out. Raises CtlError unless the requested project runs in the end."""
         self._print_plan()
         if self._plan.is_empty:
+            record_external(self._session, self._request.external)
             self._confirm_running()
             return
         self._session.artifacts.require(self._plan.definitions, self._plan.created)
@@ -104,7 +106,7 @@ class Releaser(Change):
         session.artifacts.send_files(plan.definitions, plan.created)
         if not self._request.is_restart:
             require_room(plan, records.locks)
-        records.ledger = self._with_attempt(records.ledger)
+        records.ledger = self._with_attempt(records.ledger).with_external(self._request.external)
         records.begin(self._release, plan.definitions.placement.layout)
         documents = {state.name: plan.definitions.document(state, self._release.number) for state in self._states}
         self._result = Rollout(session.context, records, session.artifacts, documents).carry_out(plan)

@@ -17,7 +17,7 @@ from rosterd_ctl.planning.image_changes import format_changes, image_changes
 from rosterd_ctl.planning.placement import place
 from rosterd_ctl.planning.rollback import changed_migrations
 from rosterd_ctl.project import guesses, units
-from rosterd_ctl.project.model import APP, Kind, Project, Service, Storage
+from rosterd_ctl.project.model import APP, External, Kind, Project, Service, Storage
 from rosterd_ctl.remote.running import CONFIG_HASH, Container, HostState
 from rosterd_ctl.remote.serving import Serving
 from rosterd_ctl.state.drift import drift
@@ -96,6 +96,12 @@ class Request:
     doubts: Sequence[str] = ()
     """About the checkout. They stop no script."""
     is_restart: bool = False
+    unused_external: External = field(default_factory=External)
+    """What the file calls external, although `project` may lack it since no service uses it."""
+
+    @property
+    def external(self) -> External:
+        return self.project.external | self.unused_external
 
 
 @dataclass(frozen=True, slots=True)

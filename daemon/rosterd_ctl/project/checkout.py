@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import getpass
+import json
 import os
 import re
 import socket
@@ -22,7 +23,7 @@ from rosterd_ctl.project import complaints, compose
 from rosterd_ctl.project.builds import BUILD_VARIABLES, SCALED_TO_ZERO, Build
 from rosterd_ctl.project.env_files import EnvFiles
 from rosterd_ctl.project.extension import parse_project_keys, parse_service_keys
-from rosterd_ctl.project.model import EXTENSION, Document
+from rosterd_ctl.project.model import EXTENSION, Document, External
 
 OWN_ENGINE: Final = ""
 """In the place of a URL: the engine that `docker` uses."""
@@ -126,6 +127,32 @@ class Checkout:
         """Return the services whose profile is not on."""
         every = _checked_output(self._config(["--services"], ["--profile=*"])).split()
         return set(every) - set(_checked_output(self._config(["--services"])).split())
+
+    def external(self, project: str) -> External:
+        """Return all that the file calls external, also if no service uses it. Raises Refused.
+
+        Compose prints unused volumes only together with unfilled variables, which also needs none of the secrets.
+        """
+        try:
+            written = self._read_as_written("--no-interpolate")
+        except Refused:
+            written = self._read_as_written()
+        declared: Document = {"volumes": [], "networks": []}
+        for section, entries in declared.items():
+            for key, definition in (written.get(section) or {}).items():
+                if definition and "external" in definition:
+                    entries.append({"key": key, **definition})
+        return _external_in(self._interpolated(declared, project))
+
+    def _interpolated(self, document: Document, project: str) -> Document:
+        """Return a part of the file with its variables filled in, as for a project of this name. Raises Refused."""
+        probe = json.dumps({"services": {}, "x-value": document})
+        if "$" not in probe:
+            return document
+        with self._env_files.options() as env_files:
+            command = ["docker", "compose", *env_files, f"--project-name={project}", "--file=-", "config"]
+            done = run([*command, "--format=json"], text=probe, folder=self.folder)
+        return dict(compose.document_in(_checked_output(done))["x-value"])
 
     def config_hashes(self) -> dict[str, str]:
         """Return the hash with which plain Compose labels each service's containers."""
@@ -305,6 +332,21 @@ class Checkout:
         if self._selection.env_files or not default.is_file():
             return False
         return bool(re.search(rf"(?m)^\s*(export\s+)?{variable}\s*[=:]", default.read_text("utf-8-sig", "replace")))
+
+
+def _external_in(declared: Document) -> External:
+    """Return the names of those volumes and networks whose `external` is anything but false."""
+
+    def names(section: str) -> tuple[str, ...]:
+        found = set()
+        for entry in declared[section]:
+            if isinstance(entry["external"], dict):  # the older form, `external: {name: ...}`
+                found.add(entry["external"].get("name") or entry["key"])
+            elif str(entry["external"]).lower() not in ("false", "no", "n", "off"):
+                found.add(entry.get("name") or entry["key"])
+        return tuple(sorted(found))
+
+    return External(names("volumes"), names("networks"))
 
 
 def _default_file() -> list[Path]:

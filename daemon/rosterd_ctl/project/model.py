@@ -341,6 +341,18 @@ class Port:
 
 
 @dataclass(frozen=True, slots=True)
+class External:
+    """The names of the volumes and networks that are not a project's to delete. It is a part of the ledger's format."""
+
+    volumes: tuple[str, ...] = ()
+    networks: tuple[str, ...] = ()
+
+    def __or__(self, other: External) -> External:
+        volumes, networks = {*self.volumes, *other.volumes}, {*self.networks, *other.networks}
+        return External(tuple(sorted(volumes)), tuple(sorted(networks)))
+
+
+@dataclass(frozen=True, slots=True)
 class Project:
     """`volumes` are by their names on the engine, and `networks` by their keys in the file."""
 
@@ -363,6 +375,12 @@ class Project:
         """Equal for two projects between which a rollback would change nothing."""
         services = (*self.services_of_kind(Kind.SITE), *self.services_of_kind(Kind.WORKER))
         return {service.name: (service.version, service.details) for service in services}
+
+    @property
+    def external(self) -> External:
+        volumes = (name for name, volume in self.volumes.items() if volume.get("external"))
+        networks = (network["name"] for network in self.networks.values() if network.get("external"))
+        return External(tuple(sorted(volumes)), tuple(sorted(networks)))
 
     def device_of(self, mount: Mount) -> str:
         return bound_device(self.volumes.get(mount.source, {})) if mount.storage is Storage.VOLUME else ""

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from pydantic import TypeAdapter
 
-from rosterd_ctl.project.model import Kind, Storage
+from rosterd_ctl.project.model import External, Kind, Storage
 from rosterd_ctl.remote.running import Container, HostState
 from rosterd_ctl.state.history import History
 from rosterd_ctl.state.history_format import parsed
@@ -84,6 +84,8 @@ class Ledger:
     """The last release before the latest `rosterctl down`."""
     anonymous_volumes: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """Those of the containers that `down` has removed, by host."""
+    external: External = field(default_factory=External)
+    """All that a Compose file or a release has ever called external. The history forgets definitions."""
 
     @property
     def last_release(self) -> int:
@@ -112,6 +114,18 @@ class Ledger:
         on_host = self.tried_volumes.get(host, {}) | {container.service: sources}
         return replace(self, tried_volumes=self.tried_volumes | {host: on_host})
 
+    def with_external(self, external: External) -> Ledger:
+        return replace(self, external=self.external | external)
+
+    def with_external_in(self, *histories: History) -> Ledger:
+        """Add what any release of these histories calls external."""
+        external = External()
+        for history in histories:
+            for release in history.releases:
+                if release.project:
+                    external |= release.project.external
+        return self.with_external(external)
+
     def with_failures(self, failures: Iterable[str]) -> Ledger:
         """Record why the last release has failed, although it is the one to run."""
         return replace(self, attempt=replace(self.attempt, failures=tuple(failures)))
@@ -136,10 +150,10 @@ def _with_data_in_use(recorded: dict[str, Data], host: HostState) -> dict[str, D
 
 
 def merged(copies: Sequence[Ledger], history: History) -> Ledger:
-    """Return the newest copy, with what any host knows to be retired, and what the history knows better."""
+    """Return the newest copy, with what any host knows to be retired or external, and what the history knows better."""
     ledger = max(copies, key=lambda copy: (copy.last_release, copy.serial))
     for copy in copies:
-        ledger = replace(ledger.with_retired(copy.retired), urls=copy.urls | ledger.urls)
+        ledger = replace(ledger.with_retired(copy.retired).with_external(copy.external), urls=copy.urls | ledger.urls)
     outdated = {
         name for release in history.live_releases if release.number > ledger.last_release for name in release.hosts
     }

@@ -60,6 +60,7 @@ def survey(hosts: Sequence[Host], project: str) -> Survey:
     readings = in_parallel(lambda host: _read(host, project), hosts)
     history = newest(reading.history for reading in readings)
     ledger = merged([reading.ledger for reading in readings], history)
+    ledger = ledger.with_external_in(*(reading.history for reading in readings))  # also the outdated copies
     states = in_parallel(lambda reading: _with_ledger(reading.host, reading.state, ledger), readings)
     return Survey(states, history, ledger)
 

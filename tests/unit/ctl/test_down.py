@@ -15,7 +15,7 @@ from rosterd_ctl.commands.down.resources import Inventory, data_of, networks_of
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning.one_off import one_off
 from rosterd_ctl.planning.restart import restart_request
-from rosterd_ctl.project.model import Mount, Project, Storage
+from rosterd_ctl.project.model import External, Mount, Project, Storage
 from rosterd_ctl.remote.balancer_views import View
 from rosterd_ctl.remote.running import PROJECT, SERVICE, Container, HostState, lock_name, project_folder
 from rosterd_ctl.state.drift import drift
@@ -122,6 +122,16 @@ def test_only_volumes_that_the_project_has_created_are_deleted():
     assert deleted(volumes, History()) == []
 
 
+def test_a_volume_stays_if_any_record_calls_it_external():
+    volumes, own = docker_volume("db"), released(volumes={"db": {}})
+    assert deleted(volumes, own) == ["db"]
+    knowing = Ledger(external=External(("db",)))
+    assert deleted(volumes, own, merged([Ledger(serial=9), knowing], own)) == [], "a host with an older ledger"
+    assert deleted(volumes, own, others={"blog": (History(), knowing)}) == [], "another project"
+    forgotten = released(volumes={"db": {"external": True}})
+    assert deleted(volumes, own, Ledger().with_external_in(forgotten)) == [], "a release that the history has lost"
+
+
 def test_the_anonymous_volume_of_a_removed_container_is_remembered():
     volumes = docker_volume(ANONYMOUS, None)
     inventory = Inventory(replace(HOST, volumes=volumes), [container("run", ANONYMOUS)])
@@ -159,7 +169,8 @@ def test_only_networks_that_nothing_else_needs_are_deleted():
         others={"blog": (released(networks={"a": {"name": "named"}}), Ledger())},
     )
     history = released(networks={"a": {"name": "external", "external": True}})
-    assert doomed(networks_of("shop", inventory, history)) == ["own"]
+    assert doomed(networks_of("shop", inventory, history, Ledger())) == ["own"]
+    assert doomed(networks_of("shop", inventory, history, Ledger(external=External(networks=("own",))))) == []
 
 
 def test_only_sites_that_nothing_else_declares_are_forgotten(tmp_path):

@@ -43,6 +43,7 @@ NEEDS: Final = Needs(
     search=Search.EVERY_TRACE,
     # Otherwise the next deploy would start the old version, in order to undo that release.
     recovery=Recovery.AFTER_AGREEMENT,
+    reads_external=True,
 )
 
 
@@ -98,10 +99,11 @@ class _Removal(Change):
         self._waves = plan.waves(self._inventories, seen.history)
         self._site_names = self._sites.names()
         self._resources: list[Resource] = []
+        ledger = seen.ledger.with_external(self._session.chosen.external)
         for inventory in self._inventories:
-            self._resources += networks_of(self._project, inventory, seen.history)
+            self._resources += networks_of(self._project, inventory, seen.history, ledger)
             if self._deletes_data:
-                self._resources += data_of(self._project, inventory, seen.history, seen.ledger)
+                self._resources += data_of(self._project, inventory, seen.history, ledger)
 
     @property
     def _to_delete(self) -> list[Resource]:
@@ -172,6 +174,7 @@ class _Removal(Change):
     def act(self, records: Records) -> None:
         if self._session.recovered:
             self._plan_after_recovery()
+        records.ledger = records.ledger.with_external(self._session.chosen.external)
         records.ledger = plan.ledger_after_down(records.ledger, self._inventories, records.history)
         records.save()
         self._sites.drain()

@@ -48,14 +48,15 @@ class Resource:
     keep_reason: str = ""
 
 
-def networks_of(project: str, inventory: Inventory, history: History) -> Iterator[Resource]:
+def networks_of(project: str, inventory: Inventory, history: History, ledger: Ledger) -> Iterator[Resource]:
     """Yield the networks that the project has created on a host."""
     if not history.releases:
         return
     users = dict(inventory.network_users)
-    for other, (other_history, _) in inventory.others.items():
-        users.update((network["name"], f"the project {other}") for network in _networks_in(other_history))
-    external = {network["name"] for network in _networks_in(history) if network.get("external")}
+    for other, (other_history, other_ledger) in inventory.others.items():
+        names = [*(network["name"] for network in _networks_in(other_history)), *other_ledger.external.networks]
+        users.update(dict.fromkeys(names, f"the project {other}"))
+    external = ledger.with_external_in(history).external.networks
     for name, network in sorted(inventory.state.networks.items()):
         if _creator_of(network) == project and name not in external:
             keep_reason = f"{users[name]} uses it" if name in users else ""
@@ -68,9 +69,11 @@ def data_of(project: str, inventory: Inventory, history: History, ledger: Ledger
     users = dict(_foreign_uses(project, inventory))
     anonymous = anonymous_volumes(inventory, history, ledger)
     recorded = {source for data in ledger.data.get(host.name, {}).values() for source in data.sources.values()}
+    external = ledger.with_external_in(history).external.volumes
     kept_devices = {}
     for name, volume in sorted(host.volumes.items()):
-        keep_reason = _foreign_reason(project, volume, history, is_anonymous=name in anonymous)
+        keep_reason = "it is external" if name in external else ""
+        keep_reason = keep_reason or _foreign_reason(project, volume, history, is_anonymous=name in anonymous)
         keep_reason = keep_reason or _in_use_reason(name, users) or _in_use_reason(volume["Mountpoint"], users)
         if name in anonymous | recorded or _creator_of(volume) == project:
             yield Resource(host.name, ResourceType.VOLUME, name, keep_reason)
@@ -111,10 +114,6 @@ def _borrows_from_stranger(service: str, history: History) -> bool:
 
 def _foreign_reason(project: str, volume: Document, history: History, *, is_anonymous: bool) -> str:
     """Return why a volume may not be this project's alone; empty if it is."""
-    name = volume["Name"]
-    declared = [version.volumes[name] for version in _versions_in(history) if name in version.volumes]
-    if any(definition.get("external") for definition in declared):
-        return "it is external"
     if volume["Driver"] != "local":
         return f"other hosts may use it, through the driver {volume['Driver']}"
     if is_anonymous:
@@ -122,7 +121,8 @@ def _foreign_reason(project: str, volume: Document, history: History, *, is_anon
     if _creator_of(volume) != project:
         return "this project has not created it"
     # The label outlasts a history in which the volume was external.
-    if not declared and not _is_younger(volume, history):
+    is_declared = any(volume["Name"] in version.volumes for version in _versions_in(history))
+    if not is_declared and not _is_younger(volume, history):
         return "no release has created it"
     return ""
 
@@ -151,7 +151,7 @@ def _foreign_uses(project: str, inventory: Inventory) -> Iterator[tuple[str, str
         if container.name != lock_name(project):
             yield from ((mount.source, container.name) for mount in container.mounts.values())
     for other, (history, ledger) in inventory.others.items():
-        sources = list(history.layout.paths.get(host.name, {}).values())
+        sources = [*history.layout.paths.get(host.name, {}).values(), *ledger.external.volumes]
         for data in ledger.data.get(host.name, {}).values():
             sources += data.sources.values()
         for release in history.releases:
