@@ -7,7 +7,7 @@ there can therefore undo it, or finish it.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 
 from rosterd_ctl.apply.context import ApplyContext
@@ -47,10 +47,12 @@ class Rollout:
         self._cause = ""
         self._is_interrupted = False
 
-    def carry_out(self, plan: Plan) -> Result:
+    def carry_out(self, plan: Plan, last_check: Callable[[], None]) -> Result:
+        """Apply the plan. If `last_check` raises CtlError, the release is undone before its first step."""
         with proxies_following(self._context, self._records.history):
             try:
                 on_interrupt(self._interrupt)
+                last_check()
                 for step in plan.steps:
                     self._apply(self._operation_for(step))
                 self._await_verdict()

@@ -11,6 +11,7 @@ from docker.errors import APIError
 
 from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads, Search
 from rosterd_ctl.commands.session import Session
+from rosterd_ctl.commands.shared_names import shared_name_warnings
 from rosterd_ctl.console import ignore_interrupts, print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.output import relay
@@ -67,6 +68,8 @@ def run(session: Session, call: Call, entrypoint: str | None) -> int:
     seen, urls = session.survey(), session.chosen.selection.hosts
     job = one_off.one_off(call.service, seen.states, seen.history, urls, has_command=bool(call.command or entrypoint))
     document = job.document()
+    for warning in shared_name_warnings(session):
+        print_message(f"warning: {warning}")
     engine = session.host_named(job.host.name).engine
     has_artifacts = job.has_twin and engine.image(job.service.image.release_tag(session.project))
     if not has_artifacts:

@@ -21,6 +21,7 @@ from rosterd_ctl.commands.external import record_external
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message, print_table
 from rosterd_ctl.errors import CtlError
+from rosterd_ctl.planning import shared_names
 from rosterd_ctl.planning.plan import Action, Plan, Request, make_plan
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.lock import Lock
@@ -28,6 +29,7 @@ from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.state.drift import describe_retired
 from rosterd_ctl.state.history import Release
 from rosterd_ctl.state.ledger import Attempt, Ledger, Replica
+from rosterd_ctl.state.neighbours import read_neighbours
 from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import Survey
 
@@ -39,8 +41,20 @@ def release_version(
     states = session.seen.states
     if allows_new_data:
         states = [state.without_missing() for state in states]
+    request = with_neighbours(session, request)
     plan = make_plan(request, states, session.seen.history)
     Releaser(session, request, plan, states, commit, rollback_to).release()
+
+
+def with_neighbours(session: Session, request: Request) -> Request:
+    """Return the request with what else is on the project's networks."""
+    neighbours = read_neighbours(session.hosts, session.seen, request.project, with_absent=_may_take_names(request))
+    return replace(request, neighbours=neighbours)
+
+
+def _may_take_names(request: Request) -> bool:
+    """Return whether this is a deploy that could take a name of a project which has no container now."""
+    return not request.is_rollback and not request.is_restart and shared_names.may_share_network(request.project)
 
 
 class Releaser(Change):
@@ -80,6 +94,8 @@ class Releaser(Change):
         retired = [describe_retired(container, host.name) for host, container in self._session.retired_containers()]
         for note in (*plan.notes, *retired, *plan.ended_drains(self._served_before)):
             print_message(f"note: {note}")
+        for warning in plan.warnings:
+            print_message(f"warning: {warning}")
 
     # --- the steps of the session ----------------------------------------------------------------------------------
 
@@ -109,7 +125,21 @@ class Releaser(Change):
         records.ledger = self._with_attempt(records.ledger).with_external(self._request.external)
         records.begin(self._release, plan.definitions.placement.layout)
         documents = {state.name: plan.definitions.document(state, self._release.number) for state in self._states}
-        self._result = Rollout(session.context, records, session.artifacts, documents).carry_out(plan)
+        rollout = Rollout(session.context, records, session.artifacts, documents)
+        self._result = rollout.carry_out(plan, self._require_free_names)
+
+    def _require_free_names(self) -> None:
+        """Raise CtlError if another project has taken a name since the plan was made.
+
+        Two projects have no lock in common. But each records its release before it looks, so one sees the other.
+        """
+        if not _may_take_names(self._request):
+            return
+        plan, history = self._plan, self._session.seen.history
+        neighbours = with_neighbours(self._session, self._request).neighbours
+        names = shared_names.judge(plan.definitions, plan.created, plan.removed, self._states, history, neighbours)
+        if names.refusals:
+            raise CtlError(names.refusals[0])
 
     def verify(self) -> None:
         """Report the verification with which the rollout has ended."""

@@ -10,7 +10,7 @@ from graphlib import TopologicalSorter
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import rosterctl
-from rosterd_ctl.planning import checks, notes, questions
+from rosterd_ctl.planning import checks, notes, questions, shared_names
 from rosterd_ctl.planning.carry_over import carry_over, predates_details
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.image_changes import format_changes, image_changes
@@ -21,6 +21,7 @@ from rosterd_ctl.project.model import APP, External, Kind, Project, Service, Sto
 from rosterd_ctl.remote.running import CONFIG_HASH, Container, HostState
 from rosterd_ctl.remote.serving import Serving
 from rosterd_ctl.state.drift import drift
+from rosterd_ctl.state.endpoints import Neighbours
 from rosterd_ctl.state.history import History
 
 
@@ -98,6 +99,8 @@ class Request:
     is_restart: bool = False
     unused_external: External = field(default_factory=External)
     """What the file calls external, although `project` may lack it since no service uses it."""
+    neighbours: Mapping[str, Neighbours] = field(default_factory=dict)
+    """What else is on the project's networks, by host."""
 
     @property
     def external(self) -> External:
@@ -121,6 +124,7 @@ class Plan:
     questions: Sequence[str]
     returned_migrations: Sequence[str] = ()
     """Those that a rollback makes what they were in its target, without running them."""
+    warnings: Sequence[str] = ()
 
     @property
     def is_empty(self) -> bool:
@@ -226,8 +230,9 @@ class Planner:
     def plan(self) -> Plan:
         steps, removed = self._steps(), self._removed()
         all_steps = _with_apps(steps)
-        self._refuse_obstacles(all_steps)
         created, stepped = _created_by(all_steps), {step.service.name for step in all_steps}
+        names = self._shared_names(created, removed)
+        self._refuse_obstacles(all_steps, names.refusals)
         untouched = [service for service in self._services.values() if service not in created]
         outdated = [service for service in untouched if not self._is_current(service)]
         behind = ({service.name for service in outdated} - stepped) | self._left_on_old_image(created)
@@ -241,9 +246,10 @@ class Planner:
             left={service.name: self._left_reason(service) for service in untouched if service.name not in stepped},
             behind=[] if self._request.is_rollback else sorted(behind),
             images=list(format_changes(changes)),
-            notes=list(dict.fromkeys(self._notes(created))),
+            notes=list(dict.fromkeys([*self._notes(created), *names.notes])),
             questions=list(dict.fromkeys([*downgrades, *self._questions(created, removed)])),
             returned_migrations=self._returned_migrations(),
+            warnings=names.warnings,
         )
 
     def _result(self, untouched: Sequence[Service], outdated: Sequence[Service], removed: Sequence[str]) -> Project:
@@ -463,9 +469,14 @@ class Planner:
             if self._request.is_rollback and service.kind is Kind.DATA and has_other_image:
                 yield f"it is gone, and another image has run on its data: run {rosterctl('deploy', service.name)}"
 
-    def _refuse_obstacles(self, steps: Sequence[Step]) -> None:
+    def _shared_names(self, created: Sequence[Service], removed: Sequence[str]) -> shared_names.SharedNames:
+        request = self._request
+        names = shared_names.judge(self._definitions, created, removed, self._hosts, self._history, request.neighbours)
+        return names.without_refusals() if request.is_rollback or request.is_restart else names
+
+    def _refuse_obstacles(self, steps: Sequence[Step], name_clashes: Sequence[str]) -> None:
         """Raise Refused with all that stands in the way of these steps."""
-        obstacles = []
+        obstacles = list(name_clashes)
         for step in steps:
             obstacles += [f"{step.service.name}: {danger}" for danger in self._dangers_to_data(step)]
         created = _created_by(steps)

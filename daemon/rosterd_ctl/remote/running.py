@@ -20,6 +20,9 @@ DIGEST: Final = "org.rosterd.digest"
 PEERS: Final = "org.rosterd.peers"
 DETAILS: Final = "org.rosterd.details"
 
+NETWORKS_WITHOUT_NAMES: Final = ("bridge", "host", "none")
+"""Docker's DNS does not serve these."""
+
 ROOT: Final = "/var/lib/rosterctl"
 
 
@@ -62,6 +65,9 @@ class Container:
     healthcheck: Healthcheck = Healthcheck()
     health_output: str = field(default="", compare=False)
     """What Docker's last run of the HEALTHCHECK has printed, if that has failed."""
+    networks: Mapping[str, frozenset[str]] = field(default_factory=dict, compare=False)
+    """The names to which it answers, by network. The engine's list has no aliases, and only an inspection has."""
+    command: tuple[str, ...] = field(default=(), compare=False)
 
     @property
     def short_id(self) -> str:
@@ -101,7 +107,7 @@ class HostState:
     has_balancer: bool = False
     containers: tuple[Container, ...] = ()
     neighbours: tuple[Container, ...] = ()
-    """The containers of other projects, with names, labels, mounts and ports."""
+    """The containers of other projects, with names, labels, mounts, ports and networks."""
     fingerprints: Mapping[str, str] = field(default_factory=dict)
     image_environments: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     """These two are by the ids of the containers' images."""
@@ -176,7 +182,19 @@ def parse_container(inspected: Document) -> Container:
         environment=parse_environment(inspected),
         mounts=_parse_mounts(inspected),
         ports=_parse_port_bindings(inspected["HostConfig"].get("PortBindings") or {}),
+        networks=_parse_networks(inspected, inspected["Name"].removeprefix("/"), inspected["Config"].get("Hostname")),
+        command=(*(inspected["Config"].get("Entrypoint") or ()), *(inspected["Config"].get("Cmd") or ())),
     )
+
+
+def _parse_networks(described: Document, *names: str | None) -> dict[str, frozenset[str]]:
+    """Return a container's aliases on each network, with these names that it has on all of them."""
+    networks = {}
+    for network, endpoint in ((described.get("NetworkSettings") or {}).get("Networks") or {}).items():
+        if network not in NETWORKS_WITHOUT_NAMES:
+            aliases = (endpoint or {}).get("Aliases") or ()
+            networks[network] = frozenset(name for name in (*names, *aliases) if name)
+    return networks
 
 
 def _parse_port_bindings(bindings: Document) -> tuple[Port, ...]:
@@ -212,13 +230,15 @@ def parse_healthcheck(config: Document) -> Healthcheck:
 
 
 def parse_neighbour(listed: Document) -> Container:
-    """Return a container from the engine's list, which has only its name, labels, state, mounts and ports."""
+    """Return a container from the engine's list, which has only its name, labels, state, mounts, ports and networks."""
     published = [port for port in listed["Ports"] or () if "PublicPort" in port]
     ports = tuple(Port(port["IP"], port["PublicPort"], port["Type"]) for port in published)
     # A link gives it further names, such as /web/db.
     name = min(listed["Names"] or [""], key=lambda name: name.count("/")).removeprefix("/")
+    labels = listed["Labels"] or {}
+    networks = _parse_networks(listed, name, labels.get(SERVICE) if labels.get(ONE_OFF) == "False" else None)
     return Container(
-        listed["Id"], name, listed["Labels"] or {}, listed["State"], mounts=_parse_mounts(listed), ports=ports
+        listed["Id"], name, labels, listed["State"], mounts=_parse_mounts(listed), ports=ports, networks=networks
     )
 
 

@@ -8,15 +8,14 @@ from pathlib import PurePosixPath
 from typing import Final
 
 from docker.errors import NotFound
-from docker.types import LogConfig
 
 from rosterd_ctl.commands.down.resources import Inventory, Resource, ResourceType
-from rosterd_ctl.errors import CtlError
 from rosterd_ctl.project.builds import BUILDS
 from rosterd_ctl.project.checkout import OWN_ENGINE
 from rosterd_ctl.project.model import RELEASE_IMAGES, Document
 from rosterd_ctl.remote.engine import Engine, connect, ignore_failure
 from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.project_folders import list_entries, run_as_root
 from rosterd_ctl.remote.running import ROOT, HostState, parse_neighbour, project_folder
 from rosterd_ctl.state.history import History
 from rosterd_ctl.state.survey import read_records
@@ -27,8 +26,7 @@ _RECORDS: Final = (LEDGER, HISTORY)
 
 
 def read_inventory(host: Host, project: str, state: HostState, history: History) -> Inventory:
-    listing = _as_root(host, ["find", ROOT, "-mindepth", "3", "-maxdepth", "3", "-ignore_readdir_race"])
-    paths = [PurePosixPath(line) for line in sorted(listing.splitlines())]
+    paths = list_entries(host)
     projects = {path.parent.name for path in paths if path.name in _RECORDS}
     with host.engine.mounted(host.image, ROOT) as window:
         others = {other: read_records(host, window, other) for other in sorted(projects - {project})}
@@ -61,12 +59,12 @@ def delete(host: Host, resources: Sequence[Resource]) -> None:
                 case ResourceType.PATH if PurePosixPath(resource.name).name not in _RECORDS:
                     paths.append(resource.name)
     if paths:
-        _as_root(host, ["rm", "-rf", "--one-file-system", *paths])
+        run_as_root(host, ["rm", "-rf", "--one-file-system", *paths])
 
 
 def delete_records(host: Host, project: str) -> None:
     script = f'rm -f "$0/{LEDGER}" "$0/{HISTORY}" && rmdir --ignore-fail-on-non-empty "$0"'
-    _as_root(host, ["sh", "-c", script, project_folder(project)])
+    run_as_root(host, ["sh", "-c", script, project_folder(project)])
 
 
 def untag_local_images(project: str) -> None:
@@ -96,25 +94,3 @@ def _network_users(containers: Sequence[Document]) -> Iterator[tuple[str, str]]:
     """
     for listed in containers:
         yield from ((network, parse_neighbour(listed).name) for network in listed["NetworkSettings"]["Networks"] or ())
-
-
-def _as_root(host: Host, command: Sequence[str]) -> str:
-    """Run a command on the projects' folders, and return its output. Raises CtlError."""
-    api = host.engine.api
-    config = api.create_host_config(
-        binds=[f"{ROOT}:{ROOT}"],
-        network_mode="none",
-        userns_mode="host",
-        security_opt=["label=disable"],
-        log_config=LogConfig(type="json-file"),
-    )
-    container = api.create_container(host.image, entrypoint=list(command), user="0", host_config=config)["Id"]
-    try:
-        api.start(container)
-        exit_code = api.wait(container)["StatusCode"]
-        output = api.logs(container).decode(errors="replace")
-    finally:
-        api.remove_container(container, v=True, force=True)
-    if exit_code:
-        raise CtlError(f"on {host.name}, {output.strip()}")
-    return output

@@ -18,6 +18,7 @@ from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads
 from rosterd_ctl.commands.passthrough import calls, verdict
 from rosterd_ctl.commands.passthrough.verdict import Findings
 from rosterd_ctl.commands.session import Session
+from rosterd_ctl.commands.shared_names import shared_name_warnings
 from rosterd_ctl.console import print_message, printable
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import rosterctl, rosterctl_on
@@ -169,7 +170,7 @@ def _with_project(found: Findings, session: Session) -> Findings:
     found = replace(found, unreachable=_unreachable(session))
     if _is_locked(session.project, seen.states):
         return replace(found, is_being_released=True)
-    problems = list(drift(seen.states, seen.history))
+    problems = [*drift(seen.states, seen.history), *shared_name_warnings(session)]
     if describe_partly_down() not in problems:  # otherwise `down` removes the retired containers
         hosts = [*session.hosts, *session.found.find_returned()]
         for host, container in retired_on(hosts, session.project, seen.ledger):
