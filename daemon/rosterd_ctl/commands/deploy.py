@@ -9,9 +9,12 @@ from typing import Final
 from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads, Recovery, Search
 from rosterd_ctl.commands.releaser import release_version
 from rosterd_ctl.commands.session import Session
+from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.planning.name_variable import Reading, was_released_as, with_recorded_places
 from rosterd_ctl.planning.plan import Request
-from rosterd_ctl.project.checkout import Checkout
+from rosterd_ctl.project.checkout import NAME_VARIABLE, Checkout
 from rosterd_ctl.project.model import Project
 from rosterd_ctl.project.sources import Sources
 from rosterd_ctl.remote import local_images
@@ -33,11 +36,12 @@ NEEDS: Final = Needs(
 
 def deploy(session: Session, named: Sequence[str], *, skips_migrations: bool, allows_new_data: bool) -> None:
     """Release the named services, or the whole project. The hosts are read during the build."""
-    checkout, targets, config = session.chosen.checkout, session.chosen.targets, session.chosen.config
+    checkout, reading = _read_with_own_name(session)
+    targets, config = session.chosen.targets, reading.config
     if unknown := sorted(set(named) - config["services"].keys()):
         known = ", ".join(config["services"])
         raise Refused(f"the project has no service {unknown[0]}: name one of {known}, or give its --profile")
-    sources = Sources(config, session.chosen.written, checkout.variable)
+    sources = Sources(config, reading.written, checkout.variable)
     artifacts = session.artifacts
     engines = [host.engine for host in session.hosts if host.url in (*targets.hosts, *targets.others)]
     with session.reading_ahead():
@@ -55,6 +59,33 @@ def deploy(session: Session, named: Sequence[str], *, skips_migrations: bool, al
     if _has_unused_resources(seen.states, project):
         request = replace(request, unused_external=checkout.external(project.name))
     release_version(session, request, checkout.commit(), allows_new_data=allows_new_data)
+
+
+def _read_with_own_name(session: Session) -> tuple[Checkout, Reading]:
+    """Return the checkout and its file with the name after -p as COMPOSE_PROJECT_NAME, as far as the hosts allow."""
+    chosen, project = session.chosen, session.project
+    unaided = Reading(chosen.config, chosen.written)
+    overridden = chosen.checkout.overridden_name()
+    if not overridden:
+        return chosen.checkout, unaided
+
+    def read(checkout: Checkout) -> Reading:
+        _, config, written = checkout.read()
+        return Reading(config, written)
+
+    checkout = chosen.checkout.named(project)
+    named, as_overridden = in_parallel(read, [checkout, chosen.checkout.named(overridden)])
+    seen, reading = session.survey(), named
+    if was_released_as(unaided, named, seen.states, seen.history):
+        checkout, reading = chosen.checkout, unaided
+    reading = with_recorded_places(reading, [named, as_overridden], seen.states, seen.history)
+    if reading != named:
+        print_message(
+            f"warning: {project} was released with {NAME_VARIABLE}={overridden}, and keeps the names that follow from "
+            f"that. A project {overridden} has the same volumes, paths and networks. To part from these, take "
+            f"{project} down, and deploy it once with {NAME_VARIABLE}={project} in the shell: its data is not copied"
+        )
+    return checkout, reading
 
 
 def _has_unused_resources(hosts: Sequence[HostState], project: Project) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import getpass
 import json
 import os
@@ -11,7 +12,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
@@ -27,6 +28,8 @@ from rosterd_ctl.project.model import EXTENSION, Document, External
 
 OWN_ENGINE: Final = ""
 """In the place of a URL: the engine that `docker` uses."""
+
+NAME_VARIABLE: Final = "COMPOSE_PROJECT_NAME"
 
 _FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _OVERRIDES: Final = tuple(f"{stem}.override.{end}" for stem in ("compose", "docker-compose") for end in ("yml", "yaml"))
@@ -77,6 +80,7 @@ class Checkout:
             raise Refused(f"{missing[0]} is no file: give -f the path of a Compose file")
         self._env_files = EnvFiles(selection.env_files)
         self._unset: list[str] = []
+        self._variables: dict[str, str] = {}
 
     @property
     def has_project(self) -> bool:
@@ -123,6 +127,25 @@ class Checkout:
                 raise Refused("\n".join(problems))
         return targets, config, written
 
+    def overridden_name(self) -> str:
+        """Return the COMPOSE_PROJECT_NAME of the shell or an env file, if -p gives another name; otherwise empty."""
+        name = self._selection.name
+        texts = "".join(map(self._env_files.text_of, self._variable_files()))
+        may_be_set = {NAME_VARIABLE, "COMPOSE_ENV_FILES"} & os.environ.keys() or NAME_VARIABLE in texts
+        if not name or not may_be_set:
+            return ""
+        with self._env_files.options() as env_files:
+            command = ["docker", "compose", *env_files, "--file=-", "config", "--format=json"]
+            done = run(command, text=json.dumps({"name": name, "services": {}}), folder=self.folder)
+        found = name if done.returncode else str(compose.document_in(done.stdout)["name"])
+        return "" if found == name else found
+
+    def named(self, name: str) -> Checkout:
+        """Return this checkout with a name in -p and in COMPOSE_PROJECT_NAME, which all versions read alike."""
+        named = copy.copy(self)
+        named._selection, named._variables = replace(self._selection, name=name), {NAME_VARIABLE: name}  # noqa: SLF001
+        return named
+
     def inactive_services(self) -> set[str]:
         """Return the services whose profile is not on."""
         every = _checked_output(self._config(["--services"], ["--profile=*"])).split()
@@ -142,7 +165,10 @@ class Checkout:
             for key, definition in (written.get(section) or {}).items():
                 if definition and "external" in definition:
                     entries.append({"key": key, **definition})
-        return _external_in(self._interpolated(declared, project))
+        external = _external_in(self._interpolated(declared, project))
+        if overridden := self.overridden_name():  # an earlier release may have named its volumes by that
+            external |= _external_in(self._interpolated(declared, overridden))
+        return external
 
     def _interpolated(self, document: Document, project: str) -> Document:
         """Return a part of the file with its variables filled in, as for a project of this name. Raises Refused."""
@@ -151,7 +177,7 @@ class Checkout:
             return document
         with self._env_files.options() as env_files:
             command = ["docker", "compose", *env_files, f"--project-name={project}", "--file=-", "config"]
-            done = run([*command, "--format=json"], text=probe, folder=self.folder)
+            done = run([*command, "--format=json"], os.environ | {NAME_VARIABLE: project}, probe, self.folder)
         return dict(compose.document_in(_checked_output(done))["x-value"])
 
     def config_hashes(self) -> dict[str, str]:
@@ -170,7 +196,7 @@ class Checkout:
         probe = f'{{"services": {{}}, "x-value": "${{{name}?}}"}}'
         with self._env_files.options() as env_files:
             command = ["docker", "compose", *env_files, "--project-name=probe", "--file=-", "config", "--format=json"]
-            done = run(command, text=probe, folder=self.folder)
+            done = run(command, os.environ | self._variables, probe, self.folder)
         return None if done.returncode else str(compose.document_in(done.stdout)["x-value"])
 
     def build(self, due: Sequence[Build], every: Collection[Build], variables: Mapping[str, str]) -> bool:
@@ -239,7 +265,7 @@ class Checkout:
     @contextlib.contextmanager
     def _compose(self, *, has_override: bool) -> Iterator[tuple[list[str], dict[str, str]]]:
         """Yield the command and the variables that select the project. An override is read from the input."""
-        chosen, environ = self._selection, os.environ | {"PWD": str(self.folder)}
+        chosen, environ = self._selection, os.environ | {"PWD": str(self.folder)} | self._variables
         command = ["docker", "compose"]
         command += (f"--file={file.absolute()}" for file in chosen.files)
         command += (f"--profile={profile}" for profile in chosen.profiles)
@@ -307,7 +333,7 @@ class Checkout:
         """
         if self._selection.name:
             return
-        if self._is_set_unasked("COMPOSE_PROJECT_NAME"):
+        if self._is_set_unasked(NAME_VARIABLE):
             raise Refused("COMPOSE_PROJECT_NAME may be meant for development: name the project on the hosts with -p")
         if not any("name" in _parse_yaml(each.read_bytes()) for each in self._files):
             raise Refused("a project with hosts needs a fixed name: add `name:` to the Compose file, or give -p")
