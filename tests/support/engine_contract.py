@@ -115,6 +115,18 @@ class EngineContract:
         with pytest.raises(NotFound):
             api.remove_volume(name)
 
+    def test_an_anonymous_volume_goes_with_its_own_container_and_not_with_an_heir(self, subject):
+        api, mount = subject.host.engine.api, {"type": "volume", "target": "/data"}
+        first, second = subject.create(2, volumes=[mount])
+        inherited, own = first.mounts["/data"].source, second.mounts["/data"].source
+        api.remove_container(first.id)
+        external = {"data": {"name": inherited, "external": True}}
+        (heir,) = subject.create(volumes=[mount | {"source": "data"}], named_volumes=external)
+        api.remove_container(heir.id, v=True)
+        api.remove_container(second.id, v=True)
+        assert {inherited, own} & {volume["Name"] for volume in api.volumes()["Volumes"]} == {inherited}
+        api.remove_volume(inherited)
+
     def test_a_name_leads_to_the_running_containers_of_all_projects_on_a_network(self, subject):
         api, network = subject.host.engine.api, f"{subject.project}-lan"
         (own,) = subject.create(network=network)

@@ -39,7 +39,8 @@ class Behaviour(StrEnum):
 class Container:
     """`mounts` has a volume or a path for each target, and whether it may be written.
 
-    `networks` has its aliases on each network. Only a helper of rosterd has an `entrypoint`, and prints `output`.
+    `networks` has its aliases on each network. `own_volumes` are the anonymous ones that were made for it.
+    Only a helper of rosterd has an `entrypoint`, and prints `output`.
     """
 
     id: str
@@ -58,6 +59,7 @@ class Container:
     changes_at: float = math.inf
     is_stopped_by_hand: bool = False
     networks: dict = field(default_factory=dict)
+    own_volumes: tuple = ()
     removes_itself: bool = False
     entrypoint: tuple = ()
     binds: tuple = ()
@@ -126,7 +128,7 @@ class Docker:
         for container in list(self._containers.values()):
             container.catch_up(self._scheduler.now)
             if container.removes_itself and container.status == "exited":
-                del self._containers[container.id]
+                self._delete(container, with_volumes=True)
         return list(self._containers.values())
 
     def running(self, service):
@@ -211,11 +213,17 @@ class Docker:
             if network not in self._networks:
                 self.create_network(network, labels={PROJECT: document["name"]})
             networks[network] = [name, service, *(endpoint or {}).get("aliases", ())]
+        mounts, own_volumes = {}, []
+        for mount in definition.get("volumes", ()):
+            mounts[mount["target"]] = self._mount(document, mount)
+            if not mount.get("source"):
+                own_volumes.append(mounts[mount["target"]][0])
         return self.add(
             name,
             definition["image"],
             labels=definition.get("labels", {}) | labels,
-            mounts={mount["target"]: self._mount(document, mount) for mount in definition.get("volumes", ())},
+            mounts=mounts,
+            own_volumes=tuple(own_volumes),
             environment=definition.get("environment", {}),
             policy=definition.get("restart", "no"),
             command=definition.get("command", [service])[0],
@@ -322,8 +330,13 @@ class Docker:
         container = self._find(reference)
         if container.is_running and not force:
             raise _error(409, "it is running")
+        self._delete(container, with_volumes=v)
+
+    def _delete(self, container, *, with_volumes):
         del self._containers[container.id]
-        assert not (v and container.mounts), "the removal of anonymous volumes is not simulated"
+        for name in container.own_volumes if with_volumes else ():
+            with contextlib.suppress(APIError):
+                self.remove_volume(name)
 
     def logs(self, reference, *, timestamps=False, **_options):
         container = self._find(reference)
@@ -433,7 +446,7 @@ class Docker:
     def remove_volume(self, name):
         if name not in self._volumes:
             raise _error(404, f"no such volume: {name}")
-        if any(source == name for container in self.all() for source, _ in container.mounts.values()):
+        if any(source == name for each in self._containers.values() for source, _ in each.mounts.values()):
             raise _error(409, "volume is in use")
         shutil.rmtree(self._volumes.pop(name), ignore_errors=True)
 
