@@ -23,6 +23,7 @@ from rosterd_ctl.console import print_message, print_table
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.planning import shared_names
 from rosterd_ctl.planning.plan import Action, Plan, Request, make_plan
+from rosterd_ctl.planning.questions import may_take_data
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.running import HostState
@@ -47,8 +48,9 @@ def release_version(
 
 
 def with_neighbours(session: Session, request: Request) -> Request:
-    """Return the request with what else is on the project's networks."""
-    neighbours = read_neighbours(session.hosts, session.seen, request.project, with_absent=_may_take_names(request))
+    """Return the request with what else is on the project's networks, or has its data."""
+    with_absent = _may_take_names(request) or may_take_data(request.project, session.seen.states)
+    neighbours = read_neighbours(session.hosts, session.seen, request.project, with_absent=with_absent)
     return replace(request, neighbours=neighbours)
 
 

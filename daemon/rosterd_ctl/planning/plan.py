@@ -562,7 +562,8 @@ class Planner:
             changes = list(questions.service_questions(self._project.name, service, self._hosts, released))
             for host in self._hosts:
                 if host in self._placed[service.name]:
-                    changes += questions.data_questions(self._definitions, service, host)
+                    owners = self._request.neighbours.get(host.name, Neighbours()).data_owners
+                    changes += questions.data_questions(self._definitions, service, host, owners)
                 elif host.running(service.name):
                     changes.append(f"is stopped on {host.name}, which is no longer among its hosts")
             yield from (f"{service.name}: {each}" for each in changes)

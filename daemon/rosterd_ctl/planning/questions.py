@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from rosterd_ctl.planning.definitions import Definitions, lenders
 from rosterd_ctl.planning.placement import shipped_path
-from rosterd_ctl.project.model import Service, Storage
+from rosterd_ctl.project.model import Project, Service, Storage
 from rosterd_ctl.remote.running import Container, HostState
 from rosterd_node.registrar.labels import PREFIX
 from rosterd_node.tag_names import ALLOW, RULES
@@ -79,8 +79,25 @@ def _items(value: str) -> set[str]:
     return set(value.replace(",", " ").split())
 
 
-def data_questions(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
-    """Yield the new mounts that would take another project's data, or hide this one's."""
+def may_take_data(project: Project, hosts: Collection[HostState]) -> bool:
+    """Return whether a project is to write a volume or a path that is new to it, and that may be another project's."""
+    for service in project.services.values():
+        recorded = {source for host in hosts for source in host.data.get(service.name, {}).values()}
+        for mount in service.mounts:
+            exists = mount.storage is Storage.PATH or any(mount.source in host.volumes for host in hosts)
+            if mount.holds_data and exists and mount.source not in recorded:
+                return True
+    return False
+
+
+def data_questions(
+    definitions: Definitions, service: Service, host: HostState, owners: Mapping[str, str]
+) -> Iterator[str]:
+    """Yield the new mounts that would take another project's data, or hide this one's.
+
+    `owners` has the data in other projects' records, which counts while these have no container.
+    """
+    recorded = host.data.get(service.name, {}).values()
     mounted = {mount.source for each in host.present(service.name) for mount in each.mounts.values()}
     data_paths = definitions.placement.layout.paths.get(host.name, {})
     for mount, placed in zip(service.mounts, definitions.mounts(service, host), strict=True):
@@ -88,9 +105,14 @@ def data_questions(definitions: Definitions, service: Service, host: HostState) 
             yield f"gets {mount.source} from this checkout, and no longer what was written on {host.name}"
         if not placed.holds_data or placed.source in mounted:
             continue
+        has_writer = False
         for other in host.neighbours:
             if any(each.holds_data and each.source == placed.source for each in other.mounts.values()):
+                has_writer = True
                 yield f"writes {placed.source} on {host.name}, as {other.name} of another project does"
+        owner = owners.get(placed.source)
+        if owner and not has_writer and placed.source not in recorded:
+            yield f"writes {placed.source} on {host.name}, which has the data of another project, {owner}"
 
 
 def _changed_variables(service: Service, container: Container, image_variables: Mapping[str, str]) -> set[str]:

@@ -21,6 +21,8 @@ class Neighbours:
     containers: Sequence[Container] = ()
     histories: Mapping[str, History] = field(default_factory=dict)
     """By project. Only those of rosterctl have one."""
+    data_owners: Mapping[str, str] = field(default_factory=dict)
+    """For each volume and path in their records, a project that writes it."""
 
 
 class Network(NamedTuple):

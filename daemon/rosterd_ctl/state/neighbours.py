@@ -14,6 +14,7 @@ from rosterd_ctl.remote.project_folders import list_entries
 from rosterd_ctl.remote.running import PROJECT, ROOT, HostState, parse_container, parse_neighbour
 from rosterd_ctl.state.endpoints import Neighbours
 from rosterd_ctl.state.history import History
+from rosterd_ctl.state.ledger import Ledger, merged
 from rosterd_ctl.state.survey import Survey, read_records
 from rosterd_node.lock.protocol import HISTORY
 
@@ -44,15 +45,20 @@ def _read(host: Host, state: HostState, project: str, networks: Collection[str],
         containers += [parse_container(each) for each in inspected if each]
     if with_absent:
         projects.update(path.parent.name for path in list_entries(host) if path.name == HISTORY)
-    return Neighbours(containers, _read_histories(host, projects - {project}))
+    histories, data_owners = {}, {}
+    for other, (history, ledger) in _read_records(host, projects - {project}).items():
+        histories[other] = history
+        for data in merged([ledger], history).data.get(host.name, {}).values():
+            data_owners.update(dict.fromkeys(data.sources.values(), other))
+    return Neighbours(containers, histories, data_owners)
 
 
-def _read_histories(host: Host, projects: Collection[str]) -> dict[str, History]:
-    histories: dict[str, History] = {}
+def _read_records(host: Host, projects: Collection[str]) -> dict[str, tuple[History, Ledger]]:
+    records: dict[str, tuple[History, Ledger]] = {}
     if not projects:
-        return histories
+        return records
     with host.engine.mounted(host.image, ROOT) as window:
         for project in sorted(projects):
             with ignore_failure("another project's damaged records must not block this one", Refused):
-                histories[project], _ = read_records(host, window, project)
-    return histories
+                records[project] = read_records(host, window, project)
+    return records

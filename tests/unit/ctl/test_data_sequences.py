@@ -1,13 +1,14 @@
 """No command loses a write or misleads it. `make simulate` runs many more sequences."""
 
 from contextlib import closing
+from copy import deepcopy
 
 import pytest
 
 from tests.simulation.releases.data_sequences import DataSequence
 from tests.simulation.releases.laptop import simulated_programs
 from tests.simulation.releases.sequences import violation
-from tests.simulation.releases.world import ANONYMOUS_VOLUME, Accident, World
+from tests.simulation.releases.world import ANONYMOUS_VOLUME, Accident, Source, World, own_volumes
 
 
 @pytest.mark.parametrize("seed", [2, 3, 4])
@@ -55,3 +56,20 @@ def test_run_takes_no_migration_from_the_release_that_a_killed_rollback_has_left
     assert "`rosterctl rollback`" in world.command.last_line
     assert (world.roll_back().exit_code, world.run_job("migrate").exit_code) == (0, 0), world.command.output
     assert [version for service, version in started if service == "migrate"] == ["app1"]
+
+
+def test_a_preview_asks_once_before_it_writes_the_volume_of_a_project_that_is_down(world):
+    def questions(command):
+        assert command.exit_code == 0, command.output
+        return [line for line in command.output.splitlines() if line.startswith("attention:") and "orders" in line]
+
+    world.web1.docker.create_volume("orders")
+    external = {"db": {"name": "orders", "external": True}}
+    world.source.volumes |= external
+    assert questions(world.deploy()) == []
+    world.down()
+    world.source = Source("pr7", deepcopy(world.services), own_volumes("pr7") | external, images=world.images)
+    (question,) = questions(world.deploy())
+    assert "shop" in question
+    world.down()
+    assert questions(world.deploy()) == []
