@@ -110,10 +110,10 @@ class Journal:
         self.new.run("restore-snapshot 2 --yes")  # snapshot 5
         assert self.read() == ["2", "migrated-1", "written-1", "migrated-2"]
         self.old.run("restore-snapshot 5 --yes")  # snapshot 6
-        self.deploy(self.old, "broken-app", 1)  # snapshots 7 and 8, which replace 1 and 4
+        self.deploy(self.old, "broken-app", 1)  # snapshots 7 and 8; an undone release replaces only 4
         assert self.read() == ["2", "migrated-1", "written-1", "migrated-2", "written-2"]
         for client in (self.old, self.new):
-            assert [row[0] for row in listed_snapshots(client.run("snapshots"))] == list("235678")
+            assert [row[0] for row in listed_snapshots(client.run("snapshots"))] == list("1235678")
             kept = client.run("logs --since 1h")
             assert (kept.count("started with 1"), kept.count("started with broken")) == (1, 2)
             assert client.outcomes() == ["kept", "kept", "undone", "undone"]

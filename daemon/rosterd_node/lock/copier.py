@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any
 
 from docker.types import LogConfig
 
-from rosterd_node.lock import protocol
-from rosterd_node.lock.snapshots import FOLDER, Store
+from rosterd_node.lock import protocol, retention
+from rosterd_node.lock.snapshots import FOLDER, Label, Store
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -37,6 +37,8 @@ class Copier:
         self._folder = project_folder / FOLDER
         self._container_name = f"rosterd-copier-{project_folder.name}"
         self._store = Store(self._folder, {})
+        self._history = project_folder / protocol.HISTORY
+        self._taken: list[Label] = []
 
     def execute(self, request: protocol.SnapshotRequest) -> protocol.SnapshotResult:
         """Carry out a request. Even with an error, the live data is whole afterwards. Raises HalfRestored."""
@@ -46,6 +48,9 @@ class Copier:
                 error = ""
             case protocol.UnknownAction(action):
                 error = f"this host cannot {action} a snapshot: run `rosterctl setup`"
+            case protocol.TakeSnapshot(label=label):
+                self._taken.append(label)
+                error = self._run(request)
             case _:
                 error = self._run(request)
         if self.finish_restore():
@@ -64,6 +69,20 @@ class Copier:
         if error := self._run(protocol.FinishRestore(copy.sources)):
             raise HalfRestored(f"{copy.site} stays stopped until snapshot {copy.number} is restored in full: {error}")
         return True
+
+    def prune(self) -> None:
+        """Delete what this run's snapshots outdate, now that the history says whether their release was kept."""
+        for label in self._taken:
+            with contextlib.suppress(OSError):  # the next snapshot deletes what is left
+                self._store.prune(label, self._spared(label.site))
+
+    def _spared(self, site: str) -> list[int]:
+        return retention.spared(self._store.copies(), site, self._store.taken_by(), self._outcomes())
+
+    def _outcomes(self) -> retention.Outcomes:
+        if not self._history.exists():
+            return retention.Outcomes()
+        return retention.parse_outcomes(self._history.read_bytes())
 
     def _run(self, request: protocol.CopierRequest) -> str:
         """Run the copier's container to its end. Return its error, which is empty after a success."""
@@ -108,11 +127,18 @@ class Copier:
             log_config=LogConfig(type="json-file"),
         )
         image = self._api.inspect_container(socket.gethostname())["Image"]
-        entrypoint = ["python", "-m", MODULE, json.dumps(protocol.snapshot_request_fields(request))]
+        entrypoint = ["python", "-m", MODULE, json.dumps(self._message_for(request))]
         created = self._api.create_container(
             image, name=self._container_name, entrypoint=entrypoint, host_config=config
         )
         return str(created["Id"])
+
+    def _message_for(self, request: protocol.CopierRequest) -> dict[str, object]:
+        """Return the request, with what the copier has to know of the history."""
+        message = protocol.snapshot_request_fields(request)
+        if isinstance(request, protocol.TakeSnapshot):
+            message |= {"taken_by": self._outcomes().newest, "spared": self._spared(request.label.site)}
+        return message
 
 
 def _writes_live_data(request: protocol.CopierRequest) -> bool:
@@ -135,7 +161,7 @@ def carry_out(message: dict[str, Any], folder: Path, live: Mapping[str, Path]) -
         case protocol.MeasureSnapshot():
             store.require_room()
         case protocol.TakeSnapshot(label=label):
-            store.take(label)
+            store.take(label, message.get("taken_by"), message.get("spared", ()))
         case protocol.RestoreSnapshot(number=number, label=label):
             store.restore(number, label)
         case protocol.FinishRestore():

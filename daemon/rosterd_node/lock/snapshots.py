@@ -1,6 +1,6 @@
 """A project's snapshots on the disk of one host.
 
-    N/          a whole snapshot, which never changes: about.json, and a numbered copy of each source
+    N/          a whole snapshot, which never changes: about.json, a numbered copy of each source, and taken_by
     partial/    one that is being written or deleted; never read
     restoring   the number of a snapshot that is being copied back
 
@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 FOLDER = "snapshots"
 RESTORING = "restoring"
 ABOUT = "about.json"
+TAKEN_BY = "taken_by"
+"""The file with the number of the release that has taken a snapshot."""
 
 # The reasons for a snapshot.
 BEFORE_RELEASE = "release"
@@ -37,7 +39,10 @@ OF_FAILED_RELEASE = "failed"
 BEFORE_RESTORE = "restore"
 
 KEPT = {BEFORE_RELEASE: 3, OF_FAILED_RELEASE: 1, BEFORE_RESTORE: 3}
-"""How many a site keeps. Each reason has its own count, so that no release deletes what a person has set aside."""
+"""How many of the newest a site keeps, besides those that `retention` spares.
+
+Each reason has its own count, so that no release deletes what a person has set aside.
+"""
 
 SPARE_BYTES = 100_000_000
 
@@ -98,6 +103,10 @@ class Store:
     def copy(self, number: int) -> Copy:
         return Copy(number, **json.loads((self._folder / str(number) / ABOUT).read_bytes()))
 
+    def taken_by(self) -> dict[int, int]:
+        """Return the release that has taken each snapshot, as far as that is recorded."""
+        return {int(file.parent.name): int(file.read_text()) for file in self._folder.glob(f"[0-9]*/{TAKEN_BY}")}
+
     def unfinished(self) -> Copy | None:
         """Return the snapshot that is half restored, if there is one.
 
@@ -118,10 +127,18 @@ class Store:
         _require_room(self._folder, 2 * _size_of(self._live.values()))
         _flush(self._folder)  # now, so that the site's pause does not wait for the images that have just arrived
 
-    def take(self, label: Label) -> None:
+    def take(self, label: Label, taken_by: int | None = None, spared: Collection[int] = ()) -> None:
         """Take a snapshot of the live data, and delete those that it outdates."""
-        self._add(label)
-        self._prune(label)
+        self._add(label, taken_by=taken_by)
+        self.prune(label, spared)
+
+    def prune(self, label: Label, spared: Collection[int] = ()) -> None:
+        """Delete the outdated snapshots. Each loses its number first, so that none is ever seen half deleted."""
+        for copy in outdated(self.copies(), label):
+            if copy.number not in spared:
+                (self._folder / str(copy.number)).rename(self._partial)
+                _flush(self._folder)
+                _run("rm", "-rf", self._partial)
 
     def restore(self, number: int, aside: Label) -> None:
         """Set the live data aside as a new snapshot, and then replace it with that of snapshot `number`."""
@@ -137,7 +154,7 @@ class Store:
         write_durably(self._marker, str(number))
         self.finish()
         with contextlib.suppress(OSError):  # an error would say that the data is not restored
-            self._prune(aside)
+            self.prune(aside)
 
     def finish(self) -> None:
         """Copy the snapshot that the marker names over the live data. This may be repeated after a crash."""
@@ -156,7 +173,7 @@ class Store:
         folder = self._folder / str(copy.number)
         return {self._live[source]: folder / str(index) for index, source in enumerate(copy.sources)}
 
-    def _add(self, label: Label, reserved: int = 0) -> None:
+    def _add(self, label: Label, reserved: int = 0, taken_by: int | None = None) -> None:
         """Write a new snapshot, which gets its number only once it is whole. `reserved` bytes have to stay free."""
         _run("rm", "-rf", self._partial)
         size = _size_of(self._live.values())
@@ -168,19 +185,14 @@ class Store:
                 _copy(live, self._partial / str(index))
             about = asdict(label) | {"taken_at": time.time(), "sources": list(self._live), "size": size}
             (self._partial / ABOUT).write_text(json.dumps(about))
+            if taken_by is not None:
+                (self._partial / TAKEN_BY).write_text(str(taken_by))
             _flush(self._folder)
         except OSError:
             _run("rm", "-rf", self._partial)  # the site needs that room
             raise
         self._partial.rename(self._folder / str(number))
         _flush(self._folder)
-
-    def _prune(self, label: Label) -> None:
-        """Delete the outdated snapshots. Each loses its number first, so that none is ever seen half deleted."""
-        for copy in outdated(self.copies(), label):
-            (self._folder / str(copy.number)).rename(self._partial)
-            _flush(self._folder)
-            _run("rm", "-rf", self._partial)
 
 
 def _size_of(paths: Collection[Path]) -> int:

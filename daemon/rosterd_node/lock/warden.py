@@ -81,6 +81,7 @@ class Warden:
         with ThreadPoolExecutor() as pool:
             for swap in self._open_swaps():
                 pool.submit(self._revert, swap)
+        self._copier.prune()
         self._log_keeper.finish()
 
     def _next_line(self, lines: queue.SimpleQueue[bytes]) -> bytes | None:

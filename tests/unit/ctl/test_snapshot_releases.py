@@ -11,7 +11,7 @@ import pytest
 from rosterd_ctl.commands import restore_snapshot, snapshots
 from rosterd_ctl.remote.running import ONE_OFF, lock_name, project_folder
 from rosterd_node.lock import copier, warden
-from rosterd_node.lock.snapshots import FOLDER, RESTORING
+from rosterd_node.lock.snapshots import BEFORE_RELEASE, FOLDER, RESTORING, TAKEN_BY, Store
 from tests.simulation.releases.balancer import Balancer
 from tests.simulation.releases.connection import REGISTRAR
 from tests.simulation.releases.docker import Behaviour, Docker
@@ -222,3 +222,37 @@ def test_restore_is_refused_if_it_would_stop_more_than_was_agreed(upgraded):
     job = partial(docker.add, "job", site.image["Id"], mounts=site.mounts, status="running")
     assert restore(upgraded, 2, accidents=[Accident("this stops", job)]).exit_code == 2
     assert (docker.path_of("shop_uploads") / "app3").exists()
+
+
+def release_snapshots(world):
+    """Return the release whose data each snapshot has, by its number."""
+    copies = Store(world.web1.docker.path_of(SNAPSHOTS), {}).copies()
+    return {copy.number: copy.release for copy in copies if copy.reason == BEFORE_RELEASE}
+
+
+def break_first_version(world, behaviour=Behaviour.FAILS_CHECKS):
+    """As if it could not read what a later version has made of the data."""
+    docker = world.web1.docker
+    for listed in docker.images():
+        if (image := docker.inspect_image(listed["Id"]))["Version"] == "app1":
+            image["Behaviours"]["web"] = behaviour
+
+
+@pytest.mark.parametrize("is_from_old_host", [False, True])
+def test_failed_rollbacks_push_out_only_each_others_snapshots_and_never_the_first(upgraded, is_from_old_host):
+    if is_from_old_host:
+        for file in upgraded.web1.docker.path_of(SNAPSHOTS).glob(f"*/{TAKEN_BY}"):
+            file.unlink()
+    break_first_version(upgraded)
+    for _ in range(5):
+        assert upgraded.roll_back().exit_code == 1
+        assert upgraded.restart().exit_code == 0  # it is kept, but has no snapshot
+    assert list(release_snapshots(upgraded)) == [1, 2, 3, 7, 9, 11]
+
+
+def test_kept_releases_leave_three_snapshots(world):
+    world.deploy()
+    for _ in range(3):
+        world.build()
+        assert world.deploy().exit_code == 0
+    assert list(release_snapshots(world)) == [4, 5, 6]
