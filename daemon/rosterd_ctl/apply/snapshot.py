@@ -20,6 +20,7 @@ from rosterd_ctl.remote.balancer import possible_traffic_reason
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import CopyFailed, Lock
 from rosterd_ctl.remote.running import ONE_OFF, Container, HostState, parse_container, parse_neighbour
+from rosterd_ctl.state.ledger import Ledger
 from rosterd_ctl.state.records import Records
 from rosterd_node.lock.snapshots import BEFORE_RELEASE, OF_FAILED_RELEASE, Copy, Label, megabytes
 from rosterd_node.lock.swap import Swap
@@ -32,6 +33,7 @@ class SiteSnapshot:
         self._project = project.name
         self._site = site
         self._locks = records.locks
+        self._ledger = records.ledger
         self._release = records.release.number
         self._unit = [part.name for part in snapshot_checks.unit_of(project, project.services[site])]
         self._copies: dict[Lock, Copy] = {}
@@ -76,7 +78,7 @@ class SiteSnapshot:
             return
         if jobs := _writing_jobs(lock.host, self._project, sources):  # it has started together with the release
             self._spent_reason = f"{jobs[0].name} may have written to it"
-        label = Label(self._site, BEFORE_RELEASE, last_release(containers, self._site))
+        label = Label(self._site, BEFORE_RELEASE, last_release(self._ledger, lock.host.name, containers, self._site))
         with stopped(lock, self._site, unchanged_apps):
             copy = lock.take_snapshot(sources, label)
         self._copies[lock] = copy
@@ -152,8 +154,11 @@ def missing_on(host: Host, sources: Collection[str]) -> set[str]:
     return (set(sources) - paths - volumes) | host.missing_among(paths)
 
 
-def last_release(containers: Sequence[Container], site: str) -> int | None:
-    """Return the release of the site's container that has started last, and so has last written its data."""
+def last_release(ledger: Ledger, host: str, containers: Sequence[Container], site: str) -> int | None:
+    """Return the release that has last run on a site's data: that of a restore, or of the last container to start."""
+    for restore in ledger.untouched_restores(host, containers):
+        if restore.site == site:
+            return restore.release
     started = [container for container in containers if container.service == site and container.status != "created"]
     return max(started, key=lambda container: container.started_at).release if started else None
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final
 
@@ -23,11 +23,13 @@ from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.planning import snapshot_checks
 from rosterd_ctl.project.model import Project
 from rosterd_ctl.remote.hosts import Host
-from rosterd_ctl.remote.lock import Lock
+from rosterd_ctl.remote.lock import CopyFailed, Lock
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import PROJECT, Container, HostState
 from rosterd_ctl.remote.serving import Serving
 from rosterd_ctl.remote.snapshots import list_snapshots
+from rosterd_ctl.state.drift import describe_restored
+from rosterd_ctl.state.ledger import Restore
 from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import Survey
 from rosterd_node.lock import snapshots
@@ -70,14 +72,14 @@ def restore(session: Session, number: int, *, starts: bool) -> None:
     ((host, copies),) = found.items()
     if unfinished := session.survey().history.unfinished:
         print_message(f"warning: release {unfinished.number} is unfinished, and a restore does not end it")
-    session.carry_out(_Restore(session, host, _make_plan(host, project, copies, number), starts=starts))
+    session.carry_out(_Restore(session, host, _make_plan(session, host, copies, number), starts=starts))
 
 
 def _numbered(copies: Sequence[Copy], number: int) -> Copy | None:
     return next((copy for copy in copies if copy.number == number), None)
 
 
-def _make_plan(host: Host, project: str, copies: Sequence[Copy], number: int) -> _Plan:
+def _make_plan(session: Session, host: Host, copies: Sequence[Copy], number: int) -> _Plan:
     """Return what restoring one of a host's snapshots would do. Raises Refused."""
     copy = _numbered(copies, number)
     if copy is None:
@@ -85,7 +87,8 @@ def _make_plan(host: Host, project: str, copies: Sequence[Copy], number: int) ->
     if missing := snapshot.missing_on(host, copy.sources):
         raise Refused(f"{min(missing)} is gone from {host.name}: {rosterctl('deploy', '--new-data')} creates it anew")
     users = snapshot.users_of(host, copy)
-    aside = Label(copy.site, snapshots.BEFORE_RESTORE, snapshot.last_release(_own(users, project), copy.site))
+    release = snapshot.last_release(session.seen.ledger, host.name, _own(users, session.project), copy.site)
+    aside = Label(copy.site, snapshots.BEFORE_RESTORE, release)
     running = [container for container in users if container.is_running]
     return _Plan(copy, aside, running, list(snapshots.outdated(copies, aside, coming=1)))
 
@@ -126,7 +129,7 @@ class _Restore(Change):
     def is_still_valid(self, planned_for: Survey, locks: Sequence[Lock]) -> bool:  # noqa: ARG002
         agreed = self._plan
         copies = self._lock_among(locks).list_snapshots()
-        self._plan = plan = _make_plan(self._host, self._session.project, copies, agreed.copy.number)
+        self._plan = plan = _make_plan(self._session, self._host, copies, agreed.copy.number)
         stops_no_more = {each.id for each in plan.stopped} <= {each.id for each in agreed.stopped}
         return stops_no_more and (plan.copy, plan.deleted) == (agreed.copy, agreed.deleted)
 
@@ -139,8 +142,27 @@ class _Restore(Change):
         if not self._starts:
             Swap.of(api, (container.id for container in self._writers()), ()).stop_old(api)
         lock = self._lock_among(records.locks)
-        with snapshot.stopped(lock, self._site, snapshot.users_of(self._host, plan.copy)):
+        users = snapshot.users_of(self._host, plan.copy)
+        with snapshot.stopped(lock, self._site, users), self._recorded(records, users):
             self._replaced = lock.restore_snapshot(plan.copy, plan.aside)
+
+    @contextlib.contextmanager
+    def _recorded(self, records: Records, users: Sequence[Container]) -> Iterator[None]:
+        """Record whose data the site gets. That comes first, since the host ends a restore without this command."""
+        copy, before = self._plan.copy, records.ledger.restores
+        own = _own(users, self._session.project)
+        writers = {user.service for user in own if snapshot_checks.may_write(user.mounts.values(), copy.sources)}
+        names = tuple(sorted(writers or {self._site}))
+        records.ledger = records.ledger.with_restore(
+            Restore(self._host.name, self._site, names, copy.release, self._host.engine.now())
+        )
+        records.save()
+        try:
+            yield
+        except CopyFailed:
+            records.ledger = replace(records.ledger, restores=before)
+            records.save()
+            raise
 
     def verify(self) -> None:
         """Check, as at the end of a release, that what was stopped for the restore runs and serves again."""
@@ -154,7 +176,11 @@ class _Restore(Change):
             lines = [f"{restored}, but does not work with it", *map(str, faults), f"To take that back, run {undo}"]
             raise CtlError("\n".join(lines))
         print_message(f"done: {restored}, and {replaced}")
-        if not self._state().running(self._site):
+        state, history = self._state(), self._session.seen.history
+        advice = [describe_restored(service, [state], history) for service in state.restored]
+        if any(advice):
+            print_message("\n".join(filter(None, advice)))
+        elif not state.running(self._site):
             print_message(f"{self._site} is stopped: {rosterctl('rollback')} or {rosterctl('deploy')} starts it")
 
     def _lock_among(self, locks: Sequence[Lock]) -> Lock:

@@ -36,7 +36,7 @@ def has_mounted(container: Container, sources: Collection[str]) -> bool:
 def writers(project: str, containers: Iterable[Container], sources: Collection[str]) -> list[Container]:
     """Return the running containers that may write to these sources, apart from the project's lock."""
     running = (container for container in containers if container.is_running and container.name != lock_name(project))
-    return [container for container in running if _may_write(container.mounts.values(), sources)]
+    return [container for container in running if may_write(container.mounts.values(), sources)]
 
 
 def obstacles(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
@@ -86,7 +86,7 @@ def _other_writers(definitions: Definitions, unit: list[Service], sources: list[
     """Yield the services and containers outside the unit that may write its data."""
     known = {part.name for part in unit}
     for other in _placed_on(definitions, definitions.project.services.values(), host):
-        if other in unit or not _may_write(definitions.mounts(other, host), sources):
+        if other in unit or not may_write(definitions.mounts(other, host), sources):
             continue
         known.add(other.name)
         if other.kind is Kind.MIGRATION:
@@ -102,7 +102,7 @@ def _placed_on(definitions: Definitions, services: Iterable[Service], host: Host
     return [service for service in services if host in definitions.placement.hosts[service.name]]
 
 
-def _may_write(mounts: Iterable[Mount], sources: Collection[str]) -> bool:
+def may_write(mounts: Iterable[Mount], sources: Collection[str]) -> bool:
     written = sources_of(mounts)
     return any(_lies_in(path, sources) for path in written) or any(_lies_in(path, written) for path in sources)
 

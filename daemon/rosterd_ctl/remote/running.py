@@ -129,6 +129,8 @@ class HostState:
     """The recorded volumes and paths that are gone."""
     down_after: int | None = None
     """The last release before the latest `rosterctl down`."""
+    restored: Mapping[str, int | None] = field(default_factory=dict)
+    """The services that have not started since a restore, with the release whose data they have got."""
 
     def without_missing(self) -> HostState:
         """Forget the data that is gone, so that it is created anew."""

@@ -68,6 +68,26 @@ def describe_retired(container: Container, host: str) -> str:
     return f"{container.name} on {host} {state} {container.origin}, and is retired: {rosterctl('deploy')} removes it"
 
 
+def describe_restored(service: str, hosts: Sequence[HostState], history: History) -> str:
+    """Return how to start a service that is stopped on another version's data; empty for any other service.
+
+    A restart would migrate that data again.
+    """
+    for host in hosts:
+        if service not in host.restored:
+            continue
+        release = host.restored[service]
+        fitting = history.same_version(service, release) if release else []
+        if fitting and fitting[-1] == history.live_releases[-1]:
+            continue
+        origin = f"release {release}" if release else "no known release"
+        state = f"{service} is stopped on {host.name}, with the data of {origin}"
+        if targets := [each.number for each in fitting if each.project and not each.is_restart]:
+            return f"{state}: {rosterctl('rollback', str(targets[-1]))} starts that version"
+        return f"{state}: check out a version that fits this data, and run {rosterctl('deploy')}"
+    return ""
+
+
 def _misplaced_data(host: HostState) -> Iterator[str]:
     """Yield the containers that use other data than the ledger has for their service."""
     for container in host.containers:
@@ -86,7 +106,9 @@ def _missing_containers(service: str, hosts: Sequence[HostState], history: Histo
         yield f"{service} may not be running on {', '.join(unseen)}, which was not reached"
         if expected.isdisjoint(reached):
             return
-    if not serving and any(host.of(service) for host in hosts):
+    if advice := describe_restored(service, hosts, history):
+        yield advice
+    elif not serving and any(host.of(service) for host in hosts):
         yield f"{service} is not running: {rosterctl('restart', service)} starts it"
     elif not serving:
         yield f"{service} is not running: {rosterctl('deploy')} starts it"

@@ -128,6 +128,17 @@ class History:
     def last_start_of(self, service: str) -> Release | None:
         return next((release for release in reversed(self.live_releases) if service in release.hosts), None)
 
+    def same_version(self, service: str, number: int) -> list[Release]:
+        """Return a live release, with those before and after it that have left a service's version as it was."""
+        span: list[Release] = []
+        for release in self.live_releases:
+            if service in release.hosts and not release.is_restart:
+                if release.number > number:
+                    break
+                span = []
+            span.append(release)
+        return span if any(release.number == number for release in span) else []
+
     def is_job(self, service: str) -> bool:
         release = self.last_start_of(service)
         return release is not None and service in release.completed

@@ -67,6 +67,25 @@ class Data:
 
 
 @dataclass(frozen=True, slots=True)
+class Restore:
+    """A site's data that `restore-snapshot` has replaced. Until a writer starts, no container shows whose it is."""
+
+    host: str
+    site: str
+    writers: tuple[str, ...]
+    """The services that may write to it."""
+    release: int | None
+    """The release that had last run on the restored data."""
+    restored_at: float
+    """By the host's own clock."""
+
+    def is_untouched(self, containers: Iterable[Container]) -> bool:
+        """Return whether none of the host's containers has started on the data since."""
+        writers = (container for container in containers if container.service in self.writers)
+        return all(container.started_at < self.restored_at for container in writers)
+
+
+@dataclass(frozen=True, slots=True)
 class Ledger:
     version: int = VERSION
     serial: int = 0
@@ -86,6 +105,7 @@ class Ledger:
     """Those of the containers that `down` has removed, by host."""
     external: External = field(default_factory=External)
     """All that a Compose file or a release has ever called external. The history forgets definitions."""
+    restores: tuple[Restore, ...] = ()
 
     @property
     def last_release(self) -> int:
@@ -97,10 +117,20 @@ class Ledger:
         urls = {host.name: host.url for host in hosts}
         replicas = [replica for replica in self.replicas if replica.host not in urls]
         data = dict(self.data)
+        restores = [restore for restore in self.restores if restore.host not in urls]
         for host in hosts:
+            restores += self.untouched_restores(host.name, host.containers)
             replicas += (Replica.of(host.name, container) for container in host.containers)
             data[host.name] = _with_data_in_use(self.data.get(host.name, {}), host)
-        return replace(self, urls=self.urls | urls, replicas=tuple(replicas), data=data)
+        return replace(self, urls=self.urls | urls, replicas=tuple(replicas), data=data, restores=tuple(restores))
+
+    def with_restore(self, restore: Restore) -> Ledger:
+        others = [other for other in self.restores if (other.host, other.site) != (restore.host, restore.site)]
+        return replace(self, restores=(*others, restore))
+
+    def untouched_restores(self, host: str, containers: Sequence[Container]) -> list[Restore]:
+        """Return the restores on a host whose data none of its containers has started on."""
+        return [restore for restore in self.restores if restore.host == host and restore.is_untouched(containers)]
 
     def with_replicas(self, replicas: Iterable[Replica]) -> Ledger:
         known = {replica.id for replica in (*self.replicas, *self.retired)}

@@ -145,9 +145,13 @@ def _with_ledger(host: Host, state: HostState, ledger: Ledger) -> HostState:
     recorded = ledger.data.get(host.name, {})
     sources = {source for data in recorded.values() for source in data.sources.values()}
     paths = {source for source in sources if source.startswith("/")}
+    restored: dict[str, int | None] = {}
+    for restore in ledger.untouched_restores(host.name, state.containers):
+        restored |= dict.fromkeys(restore.writers, restore.release)
     return replace(
         state,
         containers=_unretired(state.containers, ledger),
+        restored=restored,
         data={service: data.sources for service, data in recorded.items()},
         tried_volumes=ledger.tried_volumes.get(host.name, {}),
         data_images={service: data.image for service, data in recorded.items() if data.image},

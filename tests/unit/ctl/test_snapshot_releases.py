@@ -10,6 +10,7 @@ import pytest
 
 from rosterd_ctl.commands import restore_snapshot, snapshots
 from rosterd_ctl.remote.running import ONE_OFF, lock_name, project_folder
+from rosterd_ctl.state.drift import drift
 from rosterd_node.lock import copier, warden
 from rosterd_node.lock.snapshots import BEFORE_RELEASE, FOLDER, RESTORING, TAKEN_BY, Store
 from tests.simulation.releases.balancer import Balancer
@@ -256,3 +257,31 @@ def test_kept_releases_leave_three_snapshots(world):
         world.build()
         assert world.deploy().exit_code == 0
     assert list(release_snapshots(world)) == [4, 5, 6]
+
+
+def problems(world):
+    def survey(session):
+        seen = session.survey()
+        found.extend(drift(seen.states, seen.history))
+
+    found = []
+    world.run(snapshots.NEEDS, survey)
+    return " ".join(found)
+
+
+def test_a_site_that_is_stopped_on_restored_data_is_advised_the_release_of_that_data(upgraded):
+    assert "`rosterctl rollback 1`" in restore(upgraded, 2, starts=False).last_line
+    assert "`rosterctl rollback 1`" in problems(upgraded)
+    assert "restart" not in problems(upgraded)
+
+    restore(upgraded, 3, starts=False)  # the data of the version that is released
+    assert "`rosterctl restart web`" in problems(upgraded)
+    upgraded.is_disk_full = lambda: True
+    assert restore(upgraded, 2, starts=False).exit_code == 1
+    assert "`rosterctl restart web`" in problems(upgraded)
+    upgraded.is_disk_full = lambda: False
+
+    restore(upgraded, 4, starts=False)  # it was set aside from the data of release 1
+    assert (upgraded.roll_back(1).exit_code, problems(upgraded)) == (0, "")
+    upgraded.deploy()
+    assert release_snapshots(upgraded) == {2: 1, 6: 1, 7: 3}
