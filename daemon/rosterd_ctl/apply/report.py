@@ -13,11 +13,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from rosterd_ctl.apply.desired import DesiredService, Version
-from rosterd_ctl.apply.result import Result
+from rosterd_ctl.apply.result import EarlierData, Result
 from rosterd_ctl.apply.verify import Observation
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
-from rosterd_ctl.hints import rosterctl
+from rosterd_ctl.hints import rosterctl, rosterctl_on
 from rosterd_ctl.planning.plan import Plan
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.state.history import Outcome, Release
@@ -206,7 +206,23 @@ def _remedies(release: Release, result: Result) -> Iterator[str]:
             yield f"run {rosterctl('logs', name)}"
     for migration in result.migrations:
         yield f"let the migration end, or stop it with {migration.command}"
+    if result.setbacks.earlier_data and not result.has_passed:
+        yield from _way_back_with_data(release, result.setbacks.earlier_data)
     yield _next_release(release, result)
+
+
+def _way_back_with_data(release: Release, snapshots: Sequence[EarlierData]) -> Iterator[str]:
+    """Yield the commands with which a failed rollback gets the data that its target has left."""
+    target = release.rollback_to
+    restores = []
+    for data in snapshots:
+        where = f" on {data.url}" if data.url else ""
+        yield f"snapshot {data.snapshot}{where} has the data of {data.site} as release {target} has left it"
+        restores.append(str(rosterctl_on(data.url, "restore-snapshot", str(data.snapshot), "--no-start")))
+    yield (
+        "if a later release has migrated that data, and you can do without all writes since, "
+        f"run {_join(restores)}, and then {rosterctl('rollback', str(target))}"
+    )
 
 
 def _next_release(release: Release, result: Result) -> str:

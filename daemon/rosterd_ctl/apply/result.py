@@ -11,6 +11,15 @@ from rosterd_ctl.state.history import Outcome
 
 
 @dataclass(frozen=True, slots=True)
+class EarlierData:
+    """A snapshot with the data of a rollback's target. `url` is empty if the project has only one host."""
+
+    site: str
+    url: str
+    snapshot: int
+
+
+@dataclass(frozen=True, slots=True)
 class Setbacks:
     """What has gone wrong while the operations were applied. A recovery knows none of it."""
 
@@ -21,6 +30,8 @@ class Setbacks:
     """The error of each service that the release has gone on without."""
     broken_sites: Mapping[str, str] = field(default_factory=dict)
     """For each site whose undo has not helped, why its old version no longer serves."""
+    earlier_data: Sequence[EarlierData] = ()
+    """Of the sites that have failed in a rollback, perhaps on data that is too new for them."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -237,5 +237,9 @@ class Rollout:
         for switch in self._switches:
             if switch.aftermath.old_failure:
                 broken_sites[switch.name] = switch.aftermath.old_failure
-        setbacks = Setbacks(self._cause, self._is_interrupted, self._given_up, broken_sites)
+        earlier_data = []
+        if self._cause and not self._is_interrupted:
+            for site in self._sites:
+                earlier_data += site.earlier_data()
+        setbacks = Setbacks(self._cause, self._is_interrupted, self._given_up, broken_sites, earlier_data)
         return Convergence(self._context, self._records, self._artifacts).converge(unended, setbacks)

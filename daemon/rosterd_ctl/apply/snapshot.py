@@ -9,14 +9,17 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Collection, Iterator, Sequence
 
+from rosterd_ctl.apply.result import EarlierData
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import docker_on, rosterctl, rosterctl_on
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.planning import snapshot_checks
 from rosterd_ctl.planning.plan import Plan
+from rosterd_ctl.planning.snapshot_history import last_data_of
 from rosterd_ctl.project.model import EXTENSION, Mount
 from rosterd_ctl.remote.balancer import possible_traffic_reason
+from rosterd_ctl.remote.engine import ignore_failure
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import CopyFailed, Lock
 from rosterd_ctl.remote.running import ONE_OFF, Container, HostState, parse_container, parse_neighbour
@@ -35,8 +38,12 @@ class SiteSnapshot:
         self._locks = records.locks
         self._ledger = records.ledger
         self._release = records.release.number
+        self._history = records.history
+        self._rollback_to = records.release.rollback_to
         self._unit = [part.name for part in snapshot_checks.unit_of(project, project.services[site])]
         self._copies: dict[Lock, Copy] = {}
+        self._taken: dict[Lock, Copy] = {}
+        """Unlike `_copies`, these stay after an undo."""
         self._spent_reason = snapshot_checks.bypass(project, project.services[site])
         if skipped:
             self._spent_reason = f"the balancer {min(skipped)} was skipped"
@@ -63,8 +70,23 @@ class SiteSnapshot:
         except CopyFailed as error:
             cause = str(error)
         self._print(f"its data stays as the new version has left it, since {cause}")
-        url = lock.host.url if len(self._locks) > 1 else ""
-        self._print(f"to take the data back, run {rosterctl_on(url, 'restore-snapshot', str(copy.number))}")
+        restore = rosterctl_on(self._url_for_hints(lock), "restore-snapshot", str(copy.number))
+        self._print(f"to take the data back, run {restore}")
+
+    def earlier_data(self) -> list[EarlierData]:
+        """Return the snapshots with the data of a rollback's target, on the hosts where it has met other data."""
+        if not self._rollback_to:
+            return []
+        found = []
+        for lock, taken in self._taken.items():
+            with ignore_failure("the report does without this advice"):
+                copy = last_data_of(self._rollback_to, self._site, lock.list_snapshots(), self._history)
+                if copy and copy != taken:
+                    found.append(EarlierData(self._site, self._url_for_hints(lock), copy.number))
+        return found
+
+    def _url_for_hints(self, lock: Lock) -> str:
+        return lock.host.url if len(self._locks) > 1 else ""
 
     def _take_on(self, lock: Lock) -> None:
         containers = self._containers_on(lock.host)
@@ -81,7 +103,7 @@ class SiteSnapshot:
         label = Label(self._site, BEFORE_RELEASE, last_release(self._ledger, lock.host.name, containers, self._site))
         with stopped(lock, self._site, unchanged_apps):
             copy = lock.take_snapshot(sources, label)
-        self._copies[lock] = copy
+        self._copies[lock] = self._taken[lock] = copy
         self._print(f"took snapshot {copy.number} on {lock.host.name} ({megabytes(copy.size)})")
 
     def _reason_to_keep_data(self, host: Host) -> str:

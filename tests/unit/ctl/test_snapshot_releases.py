@@ -285,3 +285,22 @@ def test_a_site_that_is_stopped_on_restored_data_is_advised_the_release_of_that_
     assert (upgraded.roll_back(1).exit_code, problems(upgraded)) == (0, "")
     upgraded.deploy()
     assert release_snapshots(upgraded) == {2: 1, 6: 1, 7: 3}
+
+
+def test_a_failed_rollback_names_the_snapshot_of_its_target_unless_it_has_had_that_data(upgraded):
+    break_first_version(upgraded)
+    output = upgraded.roll_back().output
+    assert "`rosterctl restore-snapshot 2 --no-start`, and then `rosterctl rollback 1`" in output
+    restore(upgraded, 2, starts=False)
+    failed = upgraded.roll_back(1)
+    assert (failed.exit_code, "--no-start" in failed.output) == (1, False), failed.output
+
+
+def test_a_rollback_that_fails_elsewhere_advises_no_restore(world):
+    world.services["worker"] = {"image": "app", "restart": "unless-stopped"}
+    for _ in range(2):
+        world.build()
+        assert world.deploy().exit_code == 0
+    world.web1.docker.broken.add("worker")
+    failed = world.roll_back()
+    assert (failed.exit_code, "--no-start" in failed.output) == (1, False), failed.output

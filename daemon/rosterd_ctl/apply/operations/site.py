@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from rosterd_ctl.apply.operations.base import Operation, SiteFailed, Trial
 from rosterd_ctl.apply.operations.containers import ServiceContainers
 from rosterd_ctl.apply.operations.handover import Handover
+from rosterd_ctl.apply.result import EarlierData
 from rosterd_ctl.apply.snapshot import SiteSnapshot
 from rosterd_ctl.apply.switch import Decision, SiteSwitch
 from rosterd_ctl.errors import CtlError
@@ -66,6 +67,11 @@ class Site(Operation):
 
     def is_behind(self, proxy: str) -> bool:
         return any(proxy in part.step.proxies for part in self.parts)
+
+    def earlier_data(self) -> list[EarlierData]:
+        """Return the snapshots on which a rollback may succeed, if it has failed at this site."""
+        has_failed = self.has_lost_app or bool(self.switch and self.switch.failure)
+        return self._snapshot.earlier_data() if self._snapshot and has_failed else []
 
     # --- the operation ---------------------------------------------------------------------------------------------
 
