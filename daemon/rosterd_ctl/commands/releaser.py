@@ -16,6 +16,7 @@ from rosterd_ctl.apply.result import Result
 from rosterd_ctl.apply.rollout import Rollout
 from rosterd_ctl.apply.snapshot import require_room
 from rosterd_ctl.apply.verify import Fault, Observation
+from rosterd_ctl.commands import data_risks
 from rosterd_ctl.commands.change import Change, Question
 from rosterd_ctl.commands.external import record_external
 from rosterd_ctl.commands.session import Session
@@ -102,7 +103,12 @@ class Releaser(Change):
     # --- the steps of the session ----------------------------------------------------------------------------------
 
     def question(self) -> Question:
-        return Question(self._plan.questions, self._request.doubts)
+        changes, doubts = list(self._plan.questions), list(self._request.doubts)
+        if not self._request.is_restart:  # it takes no snapshot
+            evicted = data_risks.evicted_snapshots(self._session, self._plan)
+            changes += evicted.changes
+            doubts += evicted.doubts
+        return Question(changes, doubts)
 
     def running_migrations(self) -> Sequence[RunningMigration]:
         names = [step.service.name for step in self._plan.steps if step.action is Action.MIGRATE]

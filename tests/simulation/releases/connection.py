@@ -8,6 +8,7 @@ from functools import partial
 
 from docker.errors import APIError
 
+from rosterd_ctl.commands.data_risks import RETENTION_IN_IMAGE
 from rosterd_ctl.commands.down.sites import CLAIMS
 from rosterd_ctl.remote.engine import Engine
 from rosterd_ctl.remote.hosts import AGENT
@@ -32,6 +33,8 @@ class Machine:
         self.programs = {}
         self.docker.build(REGISTRAR, "rosterd")
         self.docker.start(self.docker.add(AGENT, REGISTRAR, policy="always").id)
+        self.docker.path_of(RETENTION_IN_IMAGE).parent.mkdir(parents=True)
+        self.docker.path_of(RETENTION_IN_IMAGE).touch()
 
     def cut_off(self):
         """Its containers go on."""
