@@ -11,12 +11,12 @@ import json
 import socket
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import IO, TYPE_CHECKING, Any
 
 from docker.types import LogConfig
 
-from rosterd_node.lock import protocol, retention
-from rosterd_node.lock.snapshots import FOLDER, Label, Store
+from rosterd_node.lock import journals, protocol, retention
+from rosterd_node.lock.snapshots import FOLDER, OF_FAILED_RELEASE, Label, Store, flush
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 
 MODULE = "rosterd_node.lock.copier"
 """The copier has the warden's own image, so both are always of one release."""
+INBOX = Path("/run")
+"""Where the copier's container gets a journal."""
 
 
 class HalfRestored(Exception):
@@ -50,7 +52,10 @@ class Copier:
                 error = f"this host cannot {action} a snapshot: run `rosterctl setup`"
             case protocol.TakeSnapshot(label=label):
                 self._taken.append(label)
-                error = self._run(request)
+                error = self._settle_journals(request) or self._run(request)
+            # The journal that an undo finds is that of the old version, and so belongs to the snapshot.
+            case protocol.RestoreSnapshot(label=label) if label.reason != OF_FAILED_RELEASE:
+                error = self._settle_journals(request) or self._run(request)
             case _:
                 error = self._run(request)
         if self.finish_restore():
@@ -84,12 +89,39 @@ class Copier:
             return retention.Outcomes()
         return retention.parse_outcomes(self._history.read_bytes())
 
-    def _run(self, request: protocol.CopierRequest) -> str:
-        """Run the copier's container to its end. Return its error, which is empty after a success."""
+    def _settle_journals(self, request: protocol.TakeSnapshot | protocol.RestoreSnapshot) -> str:
+        """Bring what SQLite has left in containers into the data. Return the error, which is empty after a success."""
+        is_restore = _replaces_live_data(request)
+        try:
+            self._require_unused(request.sources, allows_readers=not is_restore)
+            has_emptied = journals.merge_latest(self._api, request.sources, self._merge_journal)
+            if is_restore:
+                has_emptied |= journals.discard_all(self._api, request.sources)
+            if has_emptied:
+                flush(Path("/"))  # the disk that has all containers' files
+        except OSError as failure:
+            return str(failure)
+        return ""
+
+    def _merge_journal(self, journal: journals.Journal) -> bool:
+        """Return whether the journal has fitted its database. Raises OSError."""
+        request = protocol.MergeJournal([journal.user.source], journal.path.name, journal.user.stopped_at)
+        error = self._run(request, journal.archive)
+        if error and error != journals.MISFIT:
+            raise OSError(error)
+        return not error
+
+    def _run(self, request: protocol.CopierRequest, inbox: IO[bytes] | None = None) -> str:
+        """Run the copier's container to its end. Return its error, which is empty after a success.
+
+        `inbox` is a tar file that the container gets first.
+        """
         try:
             if not isinstance(request, protocol.MeasureSnapshot):
-                self._require_unused(request.sources, allows_readers=not _writes_live_data(request))
+                self._require_unused(request.sources, allows_readers=not _replaces_live_data(request))
             container = self._create(request)
+            if inbox:
+                self._api.put_archive(container, str(INBOX), inbox)
             self._api.start(container)
             error = self._wait_for(container)
         except OSError as failure:
@@ -117,7 +149,8 @@ class Copier:
                     raise OSError(f"{name} runs on {mounted}: stop that container")
 
     def _create(self, request: protocol.CopierRequest) -> str:
-        mode = "rw" if _writes_live_data(request) else "ro"
+        is_writing = _replaces_live_data(request) or isinstance(request, protocol.MergeJournal)
+        mode = "rw" if is_writing else "ro"
         binds = [f"{source}:{path}:{mode}" for source, path in _mount_points(request.sources).items()]
         config = self._api.create_host_config(
             binds=[f"{self._folder}:/{FOLDER}", *binds],
@@ -141,7 +174,7 @@ class Copier:
         return message
 
 
-def _writes_live_data(request: protocol.CopierRequest) -> bool:
+def _replaces_live_data(request: protocol.CopierRequest) -> bool:
     return isinstance(request, protocol.RestoreSnapshot | protocol.FinishRestore)
 
 
@@ -166,6 +199,8 @@ def carry_out(message: dict[str, Any], folder: Path, live: Mapping[str, Path]) -
             store.restore(number, label)
         case protocol.FinishRestore():
             store.finish()
+        case protocol.MergeJournal(sources=[source], name=name, stopped_at=stopped_at):
+            journals.merge(INBOX / name, live[source], stopped_at)
         case other:
             raise OSError(f"the copier cannot {other.action} a snapshot")
 

@@ -31,7 +31,9 @@ FIRST_VERSION: Final = 0
 """That of 0.5.0, which has no greeting. It knows the keys `history`, `swaps` and `shipped`."""
 LEDGER_VERSION: Final = 1
 """Since 0.6.0, there are also `ledger`, `keep_log` and `snapshot`."""
-VERSION: Final = LEDGER_VERSION
+JOURNAL_VERSION: Final = 2
+"""Since 0.7.0, a snapshot and a restore also deal with the SQLite journals that lie in containers."""
+VERSION: Final = JOURNAL_VERSION
 
 KEEPS_LEDGER: Final = "this guard keeps a ledger"
 """The first line of the greeting. It is all that the warden of 0.6.0 sends, and all that its client looks for."""
@@ -118,13 +120,23 @@ class FinishRestore:
 
 
 @dataclass(frozen=True, slots=True)
+class MergeJournal:
+    """Applies a stopped container's SQLite journal to the one source. The warden sends this to the copier by itself."""
+
+    action: ClassVar[str] = "merge"
+    sources: list[str]
+    name: str
+    stopped_at: float
+
+
+@dataclass(frozen=True, slots=True)
 class UnknownAction:
     """A newer client's request about snapshots. Its result is an error."""
 
     action: str
 
 
-CopierRequest = MeasureSnapshot | TakeSnapshot | RestoreSnapshot | FinishRestore
+CopierRequest = MeasureSnapshot | TakeSnapshot | RestoreSnapshot | FinishRestore | MergeJournal
 SnapshotRequest = CopierRequest | ListSnapshots | UnknownAction
 Request = Ping | WriteRecords | SetSwaps | PruneShipped | KeepLog | SnapshotRequest
 
@@ -176,7 +188,7 @@ def parse_swaps(entries: list[dict[str, Any]]) -> list[Swap]:
     return [Swap(entry["old"], entry["new"]) for entry in entries]
 
 
-def parse_snapshot_request(message: dict[str, Any]) -> SnapshotRequest:
+def parse_snapshot_request(message: dict[str, Any]) -> SnapshotRequest:  # noqa: PLR0911  one for each action
     match message["action"]:
         case ListSnapshots.action:
             return ListSnapshots()
@@ -188,6 +200,8 @@ def parse_snapshot_request(message: dict[str, Any]) -> SnapshotRequest:
             return RestoreSnapshot(message["sources"], message["number"], _parse_label(message["label"]))
         case FinishRestore.action:
             return FinishRestore(message["sources"])
+        case MergeJournal.action:
+            return MergeJournal(message["sources"], message["name"], message["stopped_at"])
         case unknown:
             return UnknownAction(unknown)
 

@@ -125,7 +125,7 @@ class Store:
         """Require room for a snapshot, and for a second one if the release fails. The site may still run."""
         _run("rm", "-rf", self._partial)
         _require_room(self._folder, 2 * _size_of(self._live.values()))
-        _flush(self._folder)  # now, so that the site's pause does not wait for the images that have just arrived
+        flush(self._folder)  # now, so that the site's pause does not wait for the images that have just arrived
 
     def take(self, label: Label, taken_by: int | None = None, spared: Collection[int] = ()) -> None:
         """Take a snapshot of the live data, and delete those that it outdates."""
@@ -137,7 +137,7 @@ class Store:
         for copy in outdated(self.copies(), label):
             if copy.number not in spared:
                 (self._folder / str(copy.number)).rename(self._partial)
-                _flush(self._folder)
+                flush(self._folder)
                 _run("rm", "-rf", self._partial)
 
     def restore(self, number: int, aside: Label) -> None:
@@ -164,9 +164,9 @@ class Store:
         for live, path in self._saved_paths(copy).items():
             _run("find", live, "-mindepth", "1", "-delete")  # a mount itself cannot be replaced
             _copy(path, live)
-            _flush(live)
+            flush(live)
         self._marker.unlink()
-        _flush(self._folder)
+        flush(self._folder)
 
     def _saved_paths(self, copy: Copy) -> dict[Path, Path]:
         """Return, by the live path of each source, where a snapshot has its copy."""
@@ -187,12 +187,12 @@ class Store:
             (self._partial / ABOUT).write_text(json.dumps(about))
             if taken_by is not None:
                 (self._partial / TAKEN_BY).write_text(str(taken_by))
-            _flush(self._folder)
+            flush(self._folder)
         except OSError:
             _run("rm", "-rf", self._partial)  # the site needs that room
             raise
         self._partial.rename(self._folder / str(number))
-        _flush(self._folder)
+        flush(self._folder)
 
 
 def _size_of(paths: Collection[Path]) -> int:
@@ -216,7 +216,7 @@ def _copy(source: Path, target: Path) -> None:
     _run("cp", "--archive", "--reflink=auto", "--no-target-directory", source, target)
 
 
-def _flush(path: Path) -> None:
+def flush(path: Path) -> None:
     _run("sync", "--file-system", path)
 
 

@@ -277,6 +277,7 @@ class Docker:
                 "Running": container.is_running,
                 "ExitCode": container.exit_code,
                 "StartedAt": _stamp(container.started_at),
+                "FinishedAt": _stamp(self._scheduler.now),
             },
         }
 
@@ -349,6 +350,12 @@ class Docker:
         """Only for a log, which comes in frames."""
         line, response = self.logs(url.split("/")[-2], timestamps=True), Response()
         response.status_code, response.raw = 200, io.BytesIO(b"\1\0\0\0" + len(line).to_bytes(4) + line)
+        return response
+
+    def head(self, _url, **_options):
+        """Only for a file of a container's own, of which there are none."""
+        response = Response()
+        response.status_code = 404
         return response
 
     def read(self, window, path):
