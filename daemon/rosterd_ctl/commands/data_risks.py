@@ -11,6 +11,7 @@ from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning import snapshot_history
 from rosterd_ctl.planning.plan import Plan
 from rosterd_ctl.remote.hosts import AGENT, Host
+from rosterd_ctl.remote.journals import wal_warnings
 from rosterd_ctl.remote.snapshots import list_snapshots
 
 RETENTION_IN_IMAGE: Final = "/opt/rosterd/daemon/rosterd_node/lock/retention.py"
@@ -42,6 +43,16 @@ def evicted_snapshots(session: Session, plan: Plan) -> Question:
                 else:
                     doubts.append(text)
     return Question(changes, doubts)
+
+
+def ending_wals(session: Session, plan: Plan) -> list[str]:
+    """Return a warning for each WAL that lies in a container which the release removes."""
+    removed = {*(service.name for service in plan.created), *plan.removed}
+    warnings: list[str] = []
+    for state in session.seen.states:
+        containers = [container for container in state.containers if container.service in removed]
+        warnings += wal_warnings(session.host_named(state.name), containers)
+    return warnings
 
 
 def _keeps_only_newest(host: Host) -> bool:

@@ -104,6 +104,7 @@ class Releaser(Change):
 
     def question(self) -> Question:
         changes, doubts = list(self._plan.questions), list(self._request.doubts)
+        doubts += data_risks.ending_wals(self._session, self._plan)
         if not self._request.is_restart:  # it takes no snapshot
             evicted = data_risks.evicted_snapshots(self._session, self._plan)
             changes += evicted.changes

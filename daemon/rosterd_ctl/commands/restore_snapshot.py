@@ -23,6 +23,7 @@ from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.planning import snapshot_checks
 from rosterd_ctl.project.model import Project
 from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.journals import wal_warnings
 from rosterd_ctl.remote.lock import CopyFailed, Lock
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import PROJECT, Container, HostState
@@ -116,6 +117,7 @@ class _Restore(Change):
         changes = [loss]
         if plan.stopped:
             changes.append(f"this stops {', '.join(container.name for container in plan.stopped)}")
+        changes += wal_warnings(self._host, snapshot.users_of(self._host, copy))
         if plan.stopped and self._starts and copy.release != plan.aside.release:
             changes.append(
                 f"{format_origin(plan.aside.release)} then starts on the data of {format_origin(copy.release)}, "
