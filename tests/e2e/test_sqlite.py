@@ -1,0 +1,125 @@
+"""Snapshots of a real SQLite database whose file is mounted alone, on today's host and on one of 0.6.0."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from testbed.containers.hosts import Host
+from testbed.containers.lab import Lab, needs_lab
+from testbed.containers.workstation import ROSTERCTL
+from testbed.polling import until
+from tests.compat.releases import SEVENTH, install
+from tests.e2e.journal import listed_snapshots
+from tests.e2e.readme import usual_images, write_project
+from tests.e2e.released import images_of, rosterctl_of
+
+pytestmark = [needs_lab, pytest.mark.release]
+
+BROKEN = 9
+DOCKERFILE = """FROM rosterd-registrar
+RUN install -d -o 1000 /db
+USER 1000
+HEALTHCHECK NONE
+ENTRYPOINT ["python", "/app.py"]
+CMD []
+"""
+"""That image is at hand, and its Python has SQLite."""
+SITE = {
+    "build": ".",
+    "user": "1000",
+    "labels": ["rosterd.hosts=orders", "rosterd.port=8000"],
+    "volumes": ["./app.db:/db/app.db", "./app.py:/app.py:ro", "./VERSION:/VERSION:ro"],
+    "restart": "unless-stopped",
+    "x-rosterd": {"snapshot": True},
+}
+
+
+class Orders:
+    def __init__(self, lab: Lab, host: Host) -> None:
+        self._lab, self._host, self._folder = lab, host, host.home / "orders"
+        write_project(host, "orders", {"app": SITE})
+        (self._folder / "app.py").write_bytes(Path(__file__).with_name("sqlite_app.py").read_bytes())
+        (self._folder / "Dockerfile").write_text(DOCKERFILE)
+        (self._folder / "app.db").touch()
+        (self._folder / "app.db").chmod(0o666)
+
+    def run(self, command: str, exit_code: int = 0) -> str:
+        done = self._host.attempt(f"cd orders; exec 2>&1; {command}")
+        print(f"$ {command}\n{done.stdout}")  # noqa: T201  shown if the test fails
+        assert done.returncode == exit_code
+        return done.stdout
+
+    def deploy(self, version: int, exit_code: int = 0) -> str:
+        (self._folder / "VERSION").write_text(str(version))
+        return self.run("rosterctl deploy --watch 0", exit_code)
+
+    def write(self, rows: int) -> None:
+        self.read()
+        self._host.run(f"curl -fsS -m 40 --noproxy '*' -d '' -H 'Host: orders' 'http://127.0.0.1/[1-{rows}]'")
+
+    def read(self) -> str:
+        def served() -> str:
+            response = self._lab.stranger.get(self._host.address, "orders/")
+            return response.body if response.status == 200 else ""
+
+        return until(served, "the orders", every_s=0.3)
+
+    def snapshots(self) -> list[int]:
+        return [int(row[0]) for row in listed_snapshots(self.run("rosterctl snapshots"))]
+
+
+def test_the_way_back_outlasts_failed_rollbacks_and_has_every_row(lab: Lab, web: Host) -> None:
+    orders = Orders(lab, web)
+    orders.deploy(1)
+    orders.write(50)
+    assert "WAL" in orders.deploy(BROKEN, 1)  # snapshots 2 and 3
+    assert orders.read() == "1 ok 50"
+    orders.write(3)
+    orders.deploy(2)  # snapshot 4
+    orders.write(40)
+
+    first, *_ = [orders.run("rosterctl rollback --watch 0", 1) for _ in range(3)]  # snapshots 5 to 10
+    assert (orders.read(), orders.snapshots()) == ("2 ok 93", [1, 4, 5, 7, 9, 10])
+
+    orders.write(7)
+    assert "WAL" in orders.run("rosterctl restore-snapshot 4 --yes")  # snapshot 11
+    assert orders.read() == "2 ok 53"
+    orders.run("rosterctl restore-snapshot 11 --yes")
+    assert orders.read() == "2 ok 100"
+
+    ((restore, rollback),) = re.findall(r"run `(.*--no-start)`, and then `(.*)`", first)
+    orders.run(f"{restore} --yes")
+    status = orders.run("rosterctl status || true")
+    assert (f"`{rollback}`" in status, "restart" in status) == (True, False)
+    orders.run(rollback)
+    assert orders.read() == "1 ok 53"
+    assert "release 1 " in orders.run("rosterctl snapshots").splitlines()[-1]
+
+
+def test_a_host_of_0_6_asks_and_restores_and_its_client_loses_nothing_on_a_new_host(lab: Lab, tmp_path: Path) -> None:
+    release = install(SEVENTH, tmp_path)
+    old_rosterctl = f"env {rosterctl_of(release)}"
+    host = lab.add("old", usual_images() | images_of(release))
+    host.install("rosterctl", ROSTERCTL)
+    orders = Orders(lab, host)
+    orders.run(f"{old_rosterctl} setup")
+    orders.deploy(1)
+    orders.write(50)
+    orders.deploy(2)  # snapshot 2, without what was only in the WAL
+    upgraded = orders.read()
+    orders.write(43)
+    orders.run("rosterctl restore-snapshot 2 --yes")  # snapshot 3
+    assert orders.read() == upgraded
+    orders.write(43)  # a checkpoint brings the migration into the file
+
+    for _ in range(2):
+        orders.run("rosterctl rollback --watch 0", 1)  # snapshots 4 to 7
+    assert "deletes snapshot 2" in orders.run("rosterctl rollback --watch 0", 2)
+
+    orders.run("rosterctl setup --yes")
+    before = orders.read()
+    orders.run(f"{old_rosterctl} rollback --watch 0", 1)
+    assert (orders.read(), orders.snapshots()) == (before, [2, 3, 4, 6, 8, 9])
