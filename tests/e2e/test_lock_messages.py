@@ -179,3 +179,33 @@ def test_only_an_open_swap_is_reverted_when_rosterctl_ends(wiki: Wiki, expected:
         if is_closed:
             lock.send(wiki.message("no swaps"))
     assert wiki.containers() == expected
+
+
+ADD_ROWS = """
+import os, sqlite3
+database = sqlite3.connect("/tmp/app.db", isolation_level=None)
+database.executescript("PRAGMA journal_mode=WAL; CREATE TABLE IF NOT EXISTS orders (text)")
+database.executemany("INSERT INTO orders VALUES (randomblob(2000))", [()] * 10)
+print(*database.execute("SELECT count(*), (SELECT * FROM pragma_integrity_check) FROM orders").fetchone(), flush=True)
+os._exit(0)
+"""
+
+
+def test_wal_in_a_container_gets_into_a_snapshot_and_not_onto_a_restored_file(wiki: Wiki, tmp_path: Path) -> None:
+    file, app = tmp_path / "app.db", f"{wiki.name}-app"
+    file.touch()
+    file.chmod(0o666)
+    options = f"--name={app}", f"--volume={file}:/tmp/app.db", "--user=1000", "--network=none", "--entrypoint=python"
+    assert run("docker", "run", *options, IMAGE, "-c", ADD_ROWS) == "10 ok\n"
+    take, restore = wiki.message("snapshot take"), wiki.message("snapshot restore")
+    take["snapshot"]["sources"] = restore["snapshot"]["sources"] = [str(file)]
+    restore["snapshot"]["label"]["reason"] = "restore"
+    with locked(wiki) as lock:
+        *_, taken = lock.snapshots(take)
+        assert [run("docker", "start", "--attach", app) for _ in range(2)] == ["20 ok\n", "30 ok\n"]
+        restore["snapshot"]["number"] = taken["number"]
+        *_, aside = lock.snapshots(restore)
+        assert run("docker", "start", "--attach", app) == "20 ok\n"
+        restore["snapshot"]["number"] = aside["number"]
+        lock.snapshots(restore)
+    assert run("docker", "start", "--attach", app) == "40 ok\n"
