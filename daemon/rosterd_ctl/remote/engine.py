@@ -20,7 +20,6 @@ import docker
 from docker.errors import APIError, DockerException, NotFound
 from docker.transport.unixconn import UnixHTTPAdapter, UnixHTTPConnectionPool
 from docker.utils import kwargs_from_env, parse_repository_tag
-from docker.utils.socket import SocketError
 from requests import PreparedRequest, RequestException, Response
 from requests.adapters import BaseAdapter
 from urllib3.exceptions import HTTPError
@@ -34,6 +33,7 @@ from rosterd_ctl.project import compose
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote import ssh
 from rosterd_ctl.remote.conversation import Conversation, Program
+from rosterd_ctl.remote.execs import STDOUT, Exec, Settings
 from rosterd_node.hosts.containers import PROXY_VARIABLES
 
 _CONNECTION_ERRORS: Final = (RequestException, HTTPError, ConnectionError, TimeoutError)
@@ -156,25 +156,30 @@ class Engine:
             return None
         return next(iter(files_in(archive).values()), None)
 
-    def execute(self, container: str, command: Sequence[str]) -> tuple[int, str, str]:
+    def execute(self, container: str, command: Sequence[str], settings: Settings | None = None) -> tuple[int, str, str]:
         """Run a command in a container, and return its exit code, output and errors."""
-        with log.engine_exec(self.url, container, command) as outcome:
-            process = self.api.exec_create(container, list(command))["Id"]
-            output, errors = self._start_exec(process)
-            exit_code = outcome.code = self.api.exec_inspect(process)["ExitCode"]
+        exit_code, output, errors = self.execute_binary(container, command, settings=settings)
         return exit_code, output.decode(errors="replace"), errors.decode(errors="replace")
 
-    def _start_exec(self, process: str) -> tuple[bytes, bytes]:
-        """Return a command's output and errors. The SDK reads them from the bare socket, which raises any OSError."""
-        try:
-            output, errors = self.api.exec_start(process, demux=True)
-        except (DockerException, RequestException):
-            raise
-        except (OSError, SocketError) as error:
-            lost = ConnectionError(str(error))
-            lost.add_note(_title(self.url))
-            raise lost from error
-        return output or b"", errors or b""
+    def execute_binary(
+        self, container: str, command: Sequence[str], *, settings: Settings | None = None, sent: bytes | None = None
+    ) -> tuple[int, bytes, bytes]:
+        """Do as `execute` does, without decoding. `sent` is input, which the command must read before it prints much."""
+        output, errors = bytearray(), bytearray()
+        with log.engine_exec(self.url, container, command) as outcome:
+            process = self.new_exec(container, command, settings or Settings(), has_input=sent is not None)
+            with process.started() as stream:
+                if sent is not None:
+                    with contextlib.suppress(OSError):  # the exit code will tell why it reads no more
+                        stream.send(sent)
+                    stream.end_input()
+                for descriptor, data in process.output_in(stream.chunks()):
+                    (output if descriptor == STDOUT else errors).extend(data)
+            exit_code = outcome.code = process.exit_code()
+        return exit_code, bytes(output), bytes(errors)
+
+    def new_exec(self, container: str, command: Sequence[str], settings: Settings, *, has_input: bool) -> Exec:
+        return Exec(self.api, _title(self.url), container, command, settings, has_input=has_input)
 
     def converse(self, container: str, command: Sequence[str]) -> Conversation:
         """Start a command in a container, to exchange lines with it."""
