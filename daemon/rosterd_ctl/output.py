@@ -6,11 +6,11 @@ import io
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
-from typing import IO, TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, cast
 
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import open_process, run_process
-from rosterd_ctl.read_ahead import ReadAhead
+from rosterd_ctl.read_ahead import ReadAhead, chunks_of
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
@@ -38,18 +38,27 @@ def check_writes() -> None:
         sys.stdout = io.TextIOWrapper(file, sys.stdout.encoding, sys.stdout.errors, line_buffering=True)
 
 
-def relay(command: Sequence[str], environ: Mapping[str, str], stdin: IO[bytes] | None = None) -> int:
+def write_output(data: bytes) -> None:
+    sys.stdout.buffer.write(data)
+    sys.stdout.buffer.flush()
+
+
+def copy_output(process: subprocess.Popen[bytes]) -> None:
+    """Write what a program prints into its pipe, until that closes."""
+    for chunk in ReadAhead(chunks_of(cast("io.BufferedReader", process.stdout).fileno())):
+        write_output(chunk)
+
+
+def relay(command: Sequence[str], environ: Mapping[str, str]) -> int:
     """Run a command, write its output, and return its exit code.
 
     The output passes through this process, since `docker` may exit with 0 although its own writes have failed.
     """
     if sys.stdout.isatty():
-        return run_process(command, environ, stdin=stdin).returncode
-    with open_process(command, environ, stdin=stdin, stdout=subprocess.PIPE) as process:
+        return run_process(command, environ).returncode
+    with open_process(command, environ, stdout=subprocess.PIPE) as process:
         try:
-            for chunk in ReadAhead(cast("io.BufferedReader", process.stdout).fileno()):
-                sys.stdout.buffer.write(chunk)
-                sys.stdout.buffer.flush()
+            copy_output(process)
             return process.wait()
         finally:
             process.kill()

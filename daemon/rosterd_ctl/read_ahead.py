@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import threading
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from rosterd_ctl.errors import CtlError
@@ -23,16 +23,27 @@ MAX_BYTES: Final = 2**30
 """With more than this in memory, the output fails."""
 
 
-class ReadAhead:
-    """The chunks of a file descriptor, which a thread reads."""
+def chunks_of(descriptor: int) -> Iterator[bytes]:
+    """Return the chunks of a file descriptor, which the caller may close meanwhile."""
 
-    def __init__(self, descriptor: int, max_bytes: int = MAX_BYTES) -> None:
+    def read(copy: int) -> Iterator[bytes]:
+        with open(copy, "rb", buffering=0) as source:
+            while chunk := source.read(CHUNK):
+                yield chunk
+
+    return read(os.dup(descriptor))
+
+
+class ReadAhead:
+    """The chunks of a source, which a thread reads."""
+
+    def __init__(self, source: Iterable[bytes], max_bytes: int = MAX_BYTES) -> None:
         self._max_bytes = max_bytes
         self._chunks: deque[bytes] = deque()
         self._size = 0
         self._has_overflowed = False
         self._changed = threading.Condition()
-        threading.Thread(target=self._read, args=(os.dup(descriptor),), daemon=True).start()
+        threading.Thread(target=self._read, args=(source,), daemon=True).start()
 
     def __iter__(self) -> Iterator[bytes]:
         while chunk := self._take():
@@ -49,10 +60,11 @@ class ReadAhead:
             self._changed.notify()
         return chunk
 
-    def _read(self, descriptor: int) -> None:
-        with open(descriptor, "rb", buffering=0) as source:
-            while not self._has_overflowed and (chunk := source.read(CHUNK)):
-                self._put(chunk)
+    def _read(self, source: Iterable[bytes]) -> None:
+        for chunk in source:
+            self._put(chunk)
+            if self._has_overflowed:
+                break
         self._put(b"")
 
     def _put(self, chunk: bytes) -> None:

@@ -14,6 +14,7 @@ from rosterd_ctl.cli.options import Command
 from rosterd_ctl.commands import exec as exec_command
 from rosterd_ctl.commands import ps as ps_command
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.remote.execs import Settings
 
 _COMMAND_IS_THE_REST: Final = {"allow_interspersed_args": False}
 
@@ -40,19 +41,27 @@ def _call(
     variables: Sequence[str],
     no_tty: bool,
     tty: bool,
-    **docker_options: str | bool | None,
+    detach: bool,
+    user: str | None,
+    workdir: str | None,
+    privileged: bool = False,
 ) -> exec_command.Call:
     # A terminal changes line ends and mixes errors into the output, so `>dump.sql` must not get one.
     has_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not no_tty
     if tty and not has_terminal:
         raise Refused("-t needs a terminal as input and as output: leave -t out")
-    options = [f"--env={variable}" for variable in variables]
-    options += (
-        f"--{name}" if value is True else f"--{name}={value}" for name, value in docker_options.items() if value
+    if any(not variable.partition("=")[0] for variable in variables):
+        raise Refused("a variable after -e has no name: write NAME=VALUE, or NAME")
+    settings = Settings(
+        variables=variables,
+        user=user or "",
+        workdir=workdir or None,
+        is_privileged=privileged,
+        has_terminal=has_terminal,
     )
     if command and command[0] == "--":
         command = command[1:]
-    return exec_command.Call(service, command, options, has_terminal)
+    return exec_command.Call(service, command, settings, is_detached=detach)
 
 
 @declaration.command(ps_command.NEEDS)

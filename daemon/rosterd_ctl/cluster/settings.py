@@ -20,7 +20,6 @@ from rosterd_ctl.cluster.own_images import REGISTRAR_IMAGE
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import rosterctl_on
-from rosterd_ctl.jobs import run_process
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.engine import Engine, files_in
 from rosterd_ctl.remote.hosts import BALANCER, Host
@@ -153,11 +152,11 @@ def with_password(balancer: Host, content: bytes, user: str, password: bytes) ->
     """Return a password file with this user. The balancer hashes as HAProxy does, which macOS cannot."""
     script = """file=$(mktemp) && trap 'rm -f "$file"' EXIT && dd bs=1 count="$1" of="$file" 2>/dev/null &&
         rosterd passwd -- "$file" "$2" >/dev/null && cat "$file" """
-    command = ["docker", "exec", "--interactive", BALANCER, "sh", "-c", script, "sh", str(len(content)), user]
-    done = run_process(command, balancer.engine.environ, input=content + password, capture_output=True)
-    if done.returncode:
-        raise Refused(done.stderr.decode(errors="replace").strip())
-    return bytes(done.stdout)
+    command = ["sh", "-c", script, "sh", str(len(content)), user]
+    exit_code, output, errors = balancer.engine.execute_binary(BALANCER, command, sent=content + password)
+    if exit_code:
+        raise Refused(errors.decode(errors="replace").strip())
+    return output
 
 
 def _archive_of(files: Files, owner: int = 0) -> bytes:

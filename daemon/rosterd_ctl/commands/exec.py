@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import secrets
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from docker.errors import APIError
@@ -17,7 +18,9 @@ from rosterd_ctl.errors import Refused
 from rosterd_ctl.output import relay
 from rosterd_ctl.planning import one_off
 from rosterd_ctl.project import compose
+from rosterd_ctl.remote.attach import attach, stream_closed
 from rosterd_ctl.remote.engine import Engine, ignore_failure
+from rosterd_ctl.remote.execs import Settings
 
 NEEDS: Final = Needs(
     acts_on="a released service of {project}",
@@ -30,12 +33,12 @@ NEEDS: Final = Needs(
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """The user's command. `options` are in the form that Docker and Compose both take."""
+    """The user's command, with its options."""
 
     service: str
     command: Sequence[str]
-    options: Sequence[str]
-    has_terminal: bool
+    settings: Settings = field(default_factory=Settings)
+    is_detached: bool = False
 
 
 def execute(session: Session, call: Call, index: int | None) -> int:
@@ -46,9 +49,18 @@ def execute(session: Session, call: Call, index: int | None) -> int:
     state, container = _container_to_enter(session, call.service, index)
     for target, recorded in state.misplaced(container).items():
         print_message(f"warning: {target} in {container.name} is not the project's data, which is in {recorded}")
-    terminal = ["--tty"] if call.has_terminal else []
-    command = ["docker", "exec", "--interactive", *terminal, *call.options, container.id, *call.command]
-    return relay(command, {**session.host_named(state.name).engine.environ, "DOCKER_CLI_HINTS": "false"})
+    host = session.host_named(state.name)
+    settings = replace(call.settings, variables=[_with_value(variable) for variable in call.settings.variables])
+    if not call.is_detached:
+        return attach(host, container.id, call.command, settings)
+    process = host.engine.new_exec(container.id, call.command, settings, has_input=False)
+    host.engine.api.exec_start(process.id, detach=True, tty=settings.has_terminal)
+    return 0
+
+
+def _with_value(variable: str) -> str:
+    """Return NAME=VALUE for a bare name that is set on this machine, as Docker's client does."""
+    return f"{variable}={os.environ[variable]}" if variable in os.environ else variable
 
 
 def _container_to_enter(session: Session, service: str, index: int | None) -> one_off.Located:
@@ -70,23 +82,45 @@ def run(session: Session, call: Call, entrypoint: str | None) -> int:
     document = job.document()
     for warning in shared_name_warnings(session):
         print_message(f"warning: {warning}")
-    engine = session.host_named(job.host.name).engine
+    host = session.host_named(job.host.name)
+    engine = host.engine
     has_artifacts = job.has_twin and engine.image(job.service.image.release_tag(session.project))
     if not has_artifacts:
         session.artifacts.send(job.definitions, [job.service])
 
     name = f"{session.project}-{call.service}-run-{secrets.token_hex(6)}"
-    options = ["--rm", "--no-deps", f"--name={name}", *call.options]
+    options = ["--rm", "--no-deps", f"--name={name}", *_compose_options(call)]
     if entrypoint is not None:
         options.append(f"--entrypoint={entrypoint}")
-    if not call.has_terminal:
-        options.append("-T")
     with compose.with_free_input(engine.environ, document, call.service) as (program, environ):
         try:
-            return relay([*program, "--progress=quiet", "run", *options, call.service, *call.command], environ)
+            exit_code = relay([*program, "--progress=quiet", "run", *options, call.service, *call.command], environ)
         except BaseException:
             _end(engine, name)
             raise
+    has_left_it = call.is_detached or (call.settings.has_terminal and exit_code == 0)  # by Docker's keys to detach
+    if not has_left_it and _is_running(engine, name):
+        raise stream_closed(host, f"The command is still running in {name}.")
+    return exit_code
+
+
+def _compose_options(call: Call) -> list[str]:
+    settings = call.settings
+    options = [f"--env={variable}" for variable in settings.variables]
+    if settings.user:
+        options.append(f"--user={settings.user}")
+    if settings.workdir:
+        options.append(f"--workdir={settings.workdir}")
+    if call.is_detached:
+        options.append("--detach")
+    if not settings.has_terminal:
+        options.append("-T")
+    return options
+
+
+def _is_running(engine: Engine, container: str) -> bool:
+    found = engine.container(container)
+    return bool(found and found["State"]["Running"])
 
 
 def _end(engine: Engine, container: str) -> None:

@@ -172,7 +172,7 @@ class FakeEngine(Engine):
             return json.dumps(self.api.machine.balancer.claims()).encode()
         return self.api.read(container, path)
 
-    def execute(self, container, command):
+    def execute(self, container, command, _settings=None):
         self.api.use("execute")
         match command:
             case ["python", "-m", "rosterd_node.hosts.retire", *ids]:

@@ -23,6 +23,7 @@ from rosterd_ctl.project.kinds import build_project
 from rosterd_ctl.project.model import COMPLETED, Image
 from rosterd_ctl.project.sources import Sources
 from rosterd_ctl.remote.engine import FAILURES, describe_error
+from rosterd_ctl.remote.execs import Settings
 from rosterd_ctl.remote.hosts import BALANCER, Host
 from rosterd_ctl.remote.images import fingerprint_of
 from rosterd_ctl.remote.running import project_folder
@@ -207,7 +208,7 @@ class World:
 
     def run_job(self, service, *command, accidents=()):
         """`rosterctl run` in a terminal. This and the next need `laptop.simulated_programs`."""
-        call = exec_command.Call(service, command, options=(), has_terminal=True)
+        call = exec_command.Call(service, command, Settings(has_terminal=True))
         return self.run(exec_command.NEEDS, partial(exec_command.run, call=call, entrypoint=None), accidents)
 
     def restore(self, number, *, starts=True, accidents=()):

@@ -1,8 +1,8 @@
 """Which site `maint --service` means, on simulated hosts. Their balancer calls the shop's site `shop/web`."""
 
-import os
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -12,36 +12,39 @@ from rosterd_ctl.project.checkout import Selection
 from rosterd_node.hosts.listing import COMPOSE
 from tests.simulation.releases.world import World
 
-ROSTERD = """#!/bin/sh
-for site in shop/web shop-web blog; do
-  case "$*" in *" --service=$site") echo $site >>"${0%/*}/closed"; exit 0 ;; esac
-done
-exit 10
-"""
+SITES = ("shop/web", "shop-web", "blog")
+OTHER_NAMES = ("web", "worker", "preview/web", "preview-web", "shop-worker")
 
 
 @pytest.fixture
 def world(tmp_path):
-    (tmp_path / "docker").write_text(ROSTERD)
-    (tmp_path / "docker").chmod(0o755)
     with closing(World(tmp_path)) as world:
-        world.environ["PATH"] = f"{tmp_path}:{os.environ['PATH']}"
         assert world.deploy().exit_code == 0
         yield world
 
 
 @pytest.fixture
-def maint(world, tmp_path):
+def maint(world):
     """Return the exit code, and the sites that were closed."""
+    closed = []
+
+    def close(site, _container):
+        if site not in SITES:
+            return 10, "", ""
+        closed.append(site)
+        return 0, "", ""
+
+    for site in (*SITES, *OTHER_NAMES):
+        world.web1.programs["rosterd", "maint", f"--service={site}"] = partial(close, site)
 
     def run(service, name="", **chosen):
         def switch(session):
             session.chosen = replace(session.chosen, **chosen)
             return maintenance.switch(session, Call("maint", service, ()))
 
-        (tmp_path / "closed").write_text("")
+        closed.clear()
         done = world.run(maintenance.NEEDS, switch, selection=Selection(name=name))
-        return done.exit_code, (tmp_path / "closed").read_text().split()
+        return done.exit_code, closed
 
     return run
 

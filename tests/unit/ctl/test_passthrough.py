@@ -1,9 +1,9 @@
 """What rosterctl adds to a balancer's commands, with a stand-in for the command `docker`."""
 
 import json
-import os
 import subprocess
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -12,6 +12,7 @@ import pytest
 from rosterd_ctl.commands.passthrough import calls, recordings, verdict
 from rosterd_ctl.commands.passthrough.verdict import Findings
 from rosterd_ctl.errors import CtlError
+from tests.unit.ctl.exec_engine import engine_with, frame
 
 WORDS = ("OK", "WARNING", "CRITICAL", "UNKNOWN")
 DRIFT = Findings("shop", problems=["worker is not running"])
@@ -63,15 +64,18 @@ def test_text_and_json_agree_with_the_exit_code(found, is_well):
 
 
 @pytest.fixture
-def balancer(tmp_path):
-    def running(script, *, has_file=False):
-        (tmp_path / "docker").write_text(f"#!/bin/sh\n{script}\n")
-        (tmp_path / "docker").chmod(0o755)
-        environ = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
-        engine = SimpleNamespace(environ=environ, execute=lambda *_: (int(not has_file), "", ""))
-        return SimpleNamespace(name="web1", url="ssh://web1", engine=engine)
+def balancer():
+    def running(script, *, has_file=False, is_cut=False):
+        def program(command, received):
+            if command[0] == "test":
+                return b"", int(not has_file)
+            done = subprocess.run(["sh", "-c", script, *command], input=received, capture_output=True, check=False)
+            return frame(done.stdout) + frame(done.stderr, 2), None if is_cut else done.returncode
 
-    return running
+        return SimpleNamespace(name="web1", url="ssh://web1", engine=engines.enter_context(engine_with(program)))
+
+    with ExitStack() as engines:
+        yield running
 
 
 def test_saved_recording_is_private_and_survives_a_failed_one(balancer, tmp_path):
@@ -80,7 +84,14 @@ def test_saved_recording_is_private_and_survives_a_failed_one(balancer, tmp_path
     file.chmod(0o644)
     assert recordings.record(balancer("echo whole"), [], file) == 0
     assert recordings.record(balancer("echo half; exit 11"), [], file) == 11
+    assert recordings.record(balancer("echo half", is_cut=True), [], file) == 1
     assert (file.read_text(), file.stat().st_mode & 0o777) == ("whole\n", 0o600)
+
+
+@pytest.mark.parametrize("command", ["render", "events"])
+def test_cut_output_is_an_error(balancer, command):
+    with pytest.raises(CtlError, match="web1"):
+        calls.attached(balancer("echo half", is_cut=True), [command])
 
 
 def test_recording_onto_a_full_disk_fails(balancer):

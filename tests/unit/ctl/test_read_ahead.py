@@ -6,12 +6,12 @@ import subprocess
 import pytest
 
 from rosterd_ctl.errors import CtlError
-from rosterd_ctl.read_ahead import CHUNK, FREE_BYTES, ReadAhead
+from rosterd_ctl.read_ahead import CHUNK, FREE_BYTES, ReadAhead, chunks_of
 
 
 def read_after_its_end(file, **limits):
     with subprocess.Popen(["cat", file], stdout=subprocess.PIPE) as writer:
-        output = ReadAhead(writer.stdout.fileno(), **limits)
+        output = ReadAhead(chunks_of(writer.stdout.fileno()), **limits)
         writer.stdout.close()
         writer.wait(60)
     return b"".join(output)

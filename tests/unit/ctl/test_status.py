@@ -1,6 +1,5 @@
 """The verdict of `status --check` on simulated hosts, whose balancer always says that all is well."""
 
-import os
 from contextlib import closing, nullcontext
 from functools import partial
 from subprocess import CompletedProcess
@@ -18,10 +17,10 @@ from tests.simulation.releases.world import World
 
 @pytest.fixture
 def world(tmp_path):
-    (tmp_path / "docker").write_text("#!/bin/sh\necho OK: in sync\n")
-    (tmp_path / "docker").chmod(0o755)
     with closing(World(tmp_path)) as world:
-        world.environ["PATH"] = f"{tmp_path}:{os.environ['PATH']}"
+        for machine in (world.web1, world.web2):
+            for command in (("rosterd", "status"), ("rosterd", "status", "--check")):
+                machine.programs[command] = lambda _container: (0, "OK: in sync\n", "")
         world.services["worker"]["x-rosterd"] = {"hosts": ["web2"]}
         assert world.deploy().exit_code == 0
         yield world
