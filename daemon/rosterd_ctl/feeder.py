@@ -44,11 +44,15 @@ class Feeder:
             self._stopped.set()
 
     @property
+    def has_sent_input(self) -> bool:
+        return self._read_bytes > 0
+
+    @property
     def has_unsent_input(self) -> bool:
         """Whether closing the connection now could cut the input short."""
         if self.has_ended:
             return self._read_bytes > DELIVERED_BYTES
-        return self._read_bytes > 0 or not self._is_typed
+        return self.has_sent_input or not self._is_typed
 
     def require_readable_source(self) -> None:
         if self._read_error:

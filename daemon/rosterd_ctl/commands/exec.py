@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import secrets
-from collections.abc import Sequence
+import signal
+import subprocess
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -15,7 +18,9 @@ from rosterd_ctl.commands.session import Session
 from rosterd_ctl.commands.shared_names import shared_name_warnings
 from rosterd_ctl.console import ignore_interrupts, print_message
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.output import relay
+from rosterd_ctl.feeder import STDIN, Feeder
+from rosterd_ctl.jobs import open_process
+from rosterd_ctl.output import copy_output, relay
 from rosterd_ctl.planning import one_off
 from rosterd_ctl.project import compose
 from rosterd_ctl.remote.attach import attach, stream_closed
@@ -93,14 +98,51 @@ def run(session: Session, call: Call, entrypoint: str | None) -> int:
     if entrypoint is not None:
         options.append(f"--entrypoint={entrypoint}")
     with compose.with_free_input(engine.environ, document, call.service) as (program, environ):
+        command = [*program, "--progress=quiet", "run", *options, call.service, *call.command]
         try:
-            exit_code = relay([*program, "--progress=quiet", "run", *options, call.service, *call.command], environ)
+            if call.is_detached or call.settings.has_terminal:
+                exit_code = relay(command, environ)
+            else:
+                exit_code = _run_with_pipes(command, environ, lambda: _end(engine, name))
         except BaseException:
+            ignore_interrupts()
             _end(engine, name)
             raise
     has_left_it = call.is_detached or (call.settings.has_terminal and exit_code == 0)  # by Docker's keys to detach
     if not has_left_it and _is_running(engine, name):
         raise stream_closed(host, f"The command is still running in {name}.")
+    return exit_code
+
+
+def _run_with_pipes(command: Sequence[str], environ: Mapping[str, str], end_container: Callable[[], None]) -> int:
+    """Run Compose with the user's input and output, and return its exit code.
+
+    When Compose ends, so does the container's input. So it has a session of its own, which Ctrl-C does not reach, and
+    after an interruption the container ends first.
+    """
+    reader, writer = os.pipe()
+
+    def send(data: bytes) -> None:
+        while data:
+            data = data[os.write(writer, data) :]
+
+    feeder = Feeder(STDIN, send, end=lambda: os.close(writer), abort=end_container)
+    with open_process(command, environ, stdin=reader, stdout=subprocess.PIPE, start_new_session=True) as process:
+        try:
+            os.close(reader)
+            feeder.start()
+            copy_output(process)
+            exit_code = process.wait()
+        except BaseException:
+            ignore_interrupts()
+            feeder.stop()
+            try:
+                end_container()
+            finally:
+                with contextlib.suppress(ProcessLookupError, PermissionError):  # it has ended with the container
+                    os.killpg(process.pid, signal.SIGKILL)
+            raise
+    feeder.require_readable_source()
     return exit_code
 
 
@@ -125,7 +167,6 @@ def _is_running(engine: Engine, container: str) -> bool:
 
 def _end(engine: Engine, container: str) -> None:
     """Stop and remove the container. Ctrl-C ends only the client, and the command would go on unseen."""
-    ignore_interrupts()
     with ignore_failure("the container is gone, or about to be", APIError):
         engine.api.stop(container)
         engine.api.remove_container(container, v=True)

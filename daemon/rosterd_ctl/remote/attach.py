@@ -7,13 +7,16 @@ import sys
 from collections.abc import Callable, Sequence
 
 from rosterd_ctl import log
+from rosterd_ctl.console import print_message, uninterrupted
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.feeder import STDIN, Feeder
 from rosterd_ctl.output import write_output
 from rosterd_ctl.read_ahead import ReadAhead
 from rosterd_ctl.remote import terminal
+from rosterd_ctl.remote.engine import ALL_FAILURES, describe_error
 from rosterd_ctl.remote.execs import STDOUT, Exec, Settings, Stream, StreamCut
 from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.kill import kill
 
 Writer = Callable[[bytes], None]
 
@@ -64,11 +67,32 @@ def _run_at_terminal(host: Host, process: Exec) -> int:
 
 def _run_with_pipes(host: Host, process: Exec, source: int, write_errors: Writer) -> int:
     with process.started() as stream:
-        feeder = Feeder(source, stream.send, stream.end_input, abort=stream.close)
-        feeder.start()
-        _copy_output(process, stream, write_errors)
+        feeder = Feeder(source, stream.send, stream.end_input, abort=lambda: _abort(host, process, stream))
+        try:
+            feeder.start()
+            _copy_output(process, stream, write_errors)
+        except StreamCut:
+            raise
+        except BaseException as error:
+            with uninterrupted():
+                feeder.stop()
+                if feeder.has_unsent_input:
+                    _abort(host, process, stream)
+                elif isinstance(error, KeyboardInterrupt) and feeder.has_sent_input:
+                    print_message("note: the command has its whole input, and goes on")
+            raise
     feeder.require_readable_source()
     return process.exit_code()
+
+
+def _abort(host: Host, process: Exec, stream: Stream) -> None:
+    """Kill the command before its stream closes, which it would take for the end of its input."""
+    try:
+        if kill(host, process):
+            print_message("killed the command, so that it does not take a part of its input for the whole")
+    except ALL_FAILURES as error:
+        print_message(f"warning: the command may take a part of its input for the whole: {describe_error(error)}")
+    stream.close()
 
 
 def _copy_output(process: Exec, stream: Stream, write_errors: Writer) -> None:
