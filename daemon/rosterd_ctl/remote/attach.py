@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import sys
-from collections.abc import Callable, Sequence
+import time
+from collections.abc import Callable, Iterator, Sequence
 
 from rosterd_ctl import log
 from rosterd_ctl.console import print_message, uninterrupted
 from rosterd_ctl.errors import CtlError
-from rosterd_ctl.feeder import STDIN, Feeder
+from rosterd_ctl.feeder import STDIN, Feeder, may_pause
 from rosterd_ctl.output import write_output
 from rosterd_ctl.read_ahead import ReadAhead
 from rosterd_ctl.remote import terminal
 from rosterd_ctl.remote.engine import ALL_FAILURES, describe_error
 from rosterd_ctl.remote.execs import STDOUT, Exec, Settings, Stream, StreamCut
 from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.idle_timeout import IdleTimeout
 from rosterd_ctl.remote.kill import kill
 
 Writer = Callable[[bytes], None]
@@ -66,23 +68,36 @@ def _run_at_terminal(host: Host, process: Exec) -> int:
 
 
 def _run_with_pipes(host: Host, process: Exec, source: int, write_errors: Writer) -> int:
-    with process.started() as stream:
-        feeder = Feeder(source, stream.send, stream.end_input, abort=lambda: _abort(host, process, stream))
-        try:
-            feeder.start()
-            _copy_output(process, stream, write_errors)
-        except StreamCut:
-            raise
-        except BaseException as error:
-            with uninterrupted():
-                feeder.stop()
-                if feeder.has_unsent_input:
-                    _abort(host, process, stream)
-                elif isinstance(error, KeyboardInterrupt) and feeder.has_sent_input:
-                    print_message("note: the command has its whole input, and goes on")
-            raise
-    feeder.require_readable_source()
-    return process.exit_code()
+    with contextlib.ExitStack() as stack:
+        timeout = stack.enter_context(contextlib.closing(IdleTimeout(host.engine))) if may_pause(source) else None
+        with process.started() as stream:
+            feeder = Feeder(source, stream.send, stream.end_input, abort=lambda: _abort(host, process, stream))
+            with _aborting_if_interrupted(host, process, stream, feeder):
+                feeder.start()
+                _copy_output(process, stream, write_errors)
+        silence_s = stream.closed_at - stream.last_used_at
+        feeder.require_readable_source()
+        exit_code = process.exit_code()
+        if timeout and not feeder.has_ended and timeout.explains(silence_s):
+            raise StreamCut
+    return exit_code
+
+
+@contextlib.contextmanager
+def _aborting_if_interrupted(host: Host, process: Exec, stream: Stream, feeder: Feeder) -> Iterator[None]:
+    """Kill the command if Ctrl-C or a failed write ends the block while input remains unsent."""
+    try:
+        yield
+    except StreamCut:  # the command has seen the end already
+        raise
+    except BaseException as error:
+        with uninterrupted():
+            feeder.stop()
+            if feeder.has_unsent_input:
+                _abort(host, process, stream)
+            elif isinstance(error, KeyboardInterrupt) and feeder.has_sent_input:
+                print_message("note: the command has its whole input, and goes on")
+        raise
 
 
 def _abort(host: Host, process: Exec, stream: Stream) -> None:

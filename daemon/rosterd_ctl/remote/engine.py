@@ -164,7 +164,7 @@ class Engine:
     def execute_binary(
         self, container: str, command: Sequence[str], *, settings: Settings | None = None, sent: bytes | None = None
     ) -> tuple[int, bytes, bytes]:
-        """Do as `execute` does, without decoding. `sent` is input, which the command must read before it prints much."""
+        """Do as `execute` does, without decoding. The command has to read all that is `sent` before it prints much."""
         output, errors = bytearray(), bytearray()
         with log.engine_exec(self.url, container, command) as outcome:
             process = self.new_exec(container, command, settings or Settings(), has_input=sent is not None)

@@ -34,7 +34,7 @@ class Settings:
     """The options of `docker exec`. Each of the `variables` is NAME=VALUE, or a NAME to unset."""
 
     variables: Sequence[str] = ()
-    user: str = ""
+    user: str | None = None
     workdir: str | None = None
     is_privileged: bool = False
     has_terminal: bool = False
@@ -67,7 +67,7 @@ class Exec:
             stdin=has_input,
             tty=settings.has_terminal,
             privileged=settings.is_privileged,
-            user=settings.user,
+            user=settings.user or "",
             environment=list(settings.variables),
             workdir=settings.workdir,
         )["Id"]
@@ -126,15 +126,15 @@ class Stream:
 
     def __init__(self, response: Response) -> None:
         # The SDK reads the bare socket, and so loses the output that has arrived together with the response's header.
-        reader: Any = response.raw._fp.fp  # type: ignore[union-attr]  # noqa: SLF001  as the SDK does
+        reader: Any = response.raw._fp.fp  # noqa: SLF001  as the SDK does
         self._socket: socket.socket = reader.raw._sock  # noqa: SLF001
         self._descriptor = self._socket.fileno()
-        self._socket.setblocking(False)  # noqa: FBT003
+        self._socket.setblocking(False)
         self._early_output = b""
         with contextlib.suppress(OSError):  # nothing has arrived yet
             self._early_output = reader.read1()
         self._in_use = threading.Lock()  # TLS allows one call at a time
-        self.last_used_at = time.monotonic()
+        self.last_used_at = self.closed_at = time.monotonic()
 
     def chunks(self) -> Iterator[bytes]:
         """Yield what arrives until the connection closes. An engine resets it if a command has left input unread."""
@@ -144,6 +144,7 @@ class Stream:
             while chunk := self._when_ready(select.POLLIN, self._socket.recv, _CHUNK):
                 self.last_used_at = time.monotonic()
                 yield chunk
+        self.closed_at = time.monotonic()
 
     def send(self, data: bytes) -> None:
         """Send input. Raises OSError if the connection has closed."""
