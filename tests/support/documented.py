@@ -147,7 +147,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterctl passwd rosterd/users ada",
     ),
     "needs Docker hosts with sshd; tests/e2e/test_upgrade.py does the same": (
-        "(umask 077 && rosterctl backup >~/rosterd.tar.gz)",
+        "(umask 077 && rosterctl backup >~/rosterd.new && mv ~/rosterd.new ~/rosterd.tar.gz)",
         "rosterctl keys rotate --keyring /run/node/keyring",
         "rosterctl restore --on ssh://web1 <~/rosterd.tar.gz",
         "docker exec rosterd-balancer rosterd keys rotate --keyring /run/node/keyring",

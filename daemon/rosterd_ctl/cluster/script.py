@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import gzip
 import subprocess
-from collections.abc import Sequence
+import sys
+import zlib
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, Final, cast
 
@@ -13,6 +16,7 @@ from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.hints import on_option
 from rosterd_ctl.jobs import open_process, run_process
+from rosterd_ctl.output import write_output
 from rosterd_ctl.remote.engine import Engine, connect
 from rosterd_ctl.remote.hosts import AGENT
 from rosterd_node.setups import BY_ROSTERCTL
@@ -44,7 +48,28 @@ def run_script(engine: Engine, arguments: Sequence[str], project: Path) -> int:
         if "--settings" not in arguments:
             settings.write(engine, REGISTRAR_IMAGE, settings.ON_HOST, settings.read_folder(project / settings.LOCAL))
             arguments = [*arguments, "--settings", settings.ON_HOST]
-    return run_process(["sh", str(SCRIPT), *arguments], _environ(engine)).returncode
+    command = ["sh", str(SCRIPT), *arguments]
+    if arguments[0] == "backup" and not sys.stdout.isatty():  # the script refuses a terminal
+        return _back_up(command, _environ(engine))
+    return run_process(command, _environ(engine)).returncode
+
+
+def _back_up(command: Sequence[str], environ: Mapping[str, str]) -> int:
+    """Write the script's archive only if it is whole, which the exit code of `docker run` does not prove."""
+    done = run_process(command, environ, stdout=subprocess.PIPE)
+    if done.returncode:
+        return done.returncode
+    if not _is_whole_gzip(done.stdout):
+        raise CtlError("the archive has not arrived whole, and nothing was written: run this again")
+    write_output(done.stdout)
+    return 0
+
+
+def _is_whole_gzip(content: bytes) -> bool:
+    try:
+        return bool(gzip.decompress(content))
+    except (EOFError, gzip.BadGzipFile, zlib.error):
+        return False
 
 
 def _environ(engine: Engine) -> dict[str, str]:

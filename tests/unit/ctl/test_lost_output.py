@@ -4,10 +4,12 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from rosterd_ctl.cluster.script import SCRIPT
+from rosterd_ctl.cluster.script import SCRIPT, run_script
+from rosterd_ctl.errors import CtlError
 from rosterd_node.hosts.lifecycle import is_whole_backup
 
 # Like the real one, it ignores a failed write. A container's shell runs in the test's folder.
@@ -18,7 +20,7 @@ case $* in
     run*"tar -cz"*)
         [ ! -e broken ] || exit 1
         sh -ec "$(echo "$last" | sed 's,/var/lib,lib,')" >output || exit
-        cat output ;;
+        head -c "${RECEIVED:-1G}" output ;;
     run*) echo word ;;
 esac
 exit 0
@@ -59,6 +61,20 @@ def test_only_a_whole_archive_counts_as_a_backup(host, tmp_path):
     assert not any(is_whole_backup(archive[:length]) for length in range(len(archive)))
     (tmp_path / "lib/cluster/keyring").unlink()
     assert not is_whole_backup(host("backup").stdout)
+
+
+@pytest.mark.usefixtures("host")
+def test_rosterctl_writes_no_archive_that_a_closed_stream_has_cut(tmp_path, monkeypatch, capfdbinary):
+    def back_up(**variables):
+        engine = SimpleNamespace(url="", environ={"PATH": f"{tmp_path}:{os.environ['PATH']}", **variables})
+        return run_script(engine, ["backup"], tmp_path)
+
+    monkeypatch.chdir(tmp_path)
+    for length in ("0", "100", "-1"):
+        with pytest.raises(CtlError):
+            back_up(RECEIVED=length)
+    assert back_up() == 0
+    assert is_whole_backup(capfdbinary.readouterr().out)
 
 
 @pytest.mark.parametrize("statement", ["print('own')", "relay(['sh', '-c', 'echo relayed; exit 0'], os.environ)"])
