@@ -65,6 +65,13 @@ def rosterctl_on(url: str, *arguments: str) -> Hint:
     return rosterctl(*arguments, "--on", url) if url else rosterctl(*arguments)
 
 
+def stop_job(url: str, container: str, other_project: str = "") -> Hint:
+    """Return the command that ends a container of `run`. No option may follow the container's name."""
+    project = ["-p", other_project] if other_project else []
+    host = ["--on", url] if url else []
+    return rosterctl("run", *project, *host, "--stop", container)
+
+
 def docker_on(url: str, *arguments: str) -> Hint:
     """Return a command of Docker for one host. `url` is a URL, a context's name, or empty for this machine."""
     if "://" in url:

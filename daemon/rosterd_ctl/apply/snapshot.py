@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Sequence
 from rosterd_ctl.apply.result import EarlierData
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.hints import docker_on, rosterctl, rosterctl_on
+from rosterd_ctl.hints import rosterctl, rosterctl_on
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.planning import snapshot_checks
 from rosterd_ctl.planning.plan import Plan
@@ -165,7 +165,7 @@ def _require_no_job(host: Host, project: str, sources: Collection[str]) -> None:
     if writers := _writing_jobs(host, project, sources):
         raise Refused(
             f"a snapshot could take back what {writers[0].name} on {host.name} writes: "
-            f"wait for its end, or run {docker_on(host.url, 'stop', writers[0].name)}"
+            f"wait for its end, or run {snapshot_checks.command_to_stop(project, writers[0], host.url)}"
         )
 
 

@@ -42,9 +42,7 @@ def _call(
     no_tty: bool,
     tty: bool,
     detach: bool,
-    user: str | None,
-    workdir: str | None,
-    privileged: bool = False,
+    **further_settings: Any,  # noqa: ANN401
 ) -> exec_command.Call:
     # A terminal changes line ends and mixes errors into the output, so `>dump.sql` must not get one.
     has_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not no_tty
@@ -52,13 +50,7 @@ def _call(
         raise Refused("-t needs a terminal as input and as output: leave -t out")
     if any(not variable.partition("=")[0] for variable in variables):
         raise Refused("a variable after -e has no name: write NAME=VALUE, or NAME")
-    settings = Settings(
-        variables=variables,
-        user=user or "",
-        workdir=workdir or None,
-        is_privileged=privileged,
-        has_terminal=has_terminal,
-    )
+    settings = Settings(variables=variables, has_terminal=has_terminal, **further_settings)
     if command and command[0] == "--":
         command = command[1:]
     return exec_command.Call(service, command, settings, is_detached=detach)
@@ -84,7 +76,7 @@ def ps(*, services: Sequence[str], as_json: bool, form: str | None) -> None:
 @click.argument("service")
 @click.argument("command", nargs=-1, required=True)
 @_call_options
-@click.option("--privileged", is_flag=True, help="Give the command extended privileges")
+@click.option("--privileged", "is_privileged", is_flag=True, help="Give the command extended privileges")
 @click.option("--index", type=click.IntRange(1), metavar="N", help="Take the Nth running container of `ps SERVICE`")
 def execute(*, index: int | None, **call: Any) -> None:  # noqa: ANN401
     """Run a command in a serving container.
@@ -102,10 +94,18 @@ def execute(*, index: int | None, **call: Any) -> None:  # noqa: ANN401
 @click.option("--entrypoint", metavar="COMMAND", help="Replace the image's entrypoint")
 @click.option("--rm", is_flag=True, expose_value=False, help="Remove the container at its end, as always")
 @click.option("--no-deps", is_flag=True, expose_value=False, help="Start no other service, as always")
-def run(*, entrypoint: str | None, **call: Any) -> None:  # noqa: ANN401
+@click.option("--stop", is_flag=True, help="End the container of an earlier run, named in place of SERVICE")
+def run(*, entrypoint: str | None, stop: bool, **call: Any) -> None:  # noqa: ANN401
     """Run a command in a new container of the kept release.
 
     The container gets no visitors. Options go before SERVICE. The exit code is the command's.
     """
+    if stop:
+        container = call.pop("service")
+        if entrypoint is not None or any(call.values()):
+            raise Refused("--stop takes only the name of a container: leave out the command and its options")
+        with current_session() as session:
+            exec_command.stop(session, container)
+        return
     with current_session() as session:
         sys.exit(exec_command.run(session, _call(**call), entrypoint))

@@ -17,8 +17,9 @@ from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads, Search
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.commands.shared_names import shared_name_warnings
 from rosterd_ctl.console import ignore_interrupts, print_message
-from rosterd_ctl.errors import Refused
+from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.feeder import STDIN, Feeder
+from rosterd_ctl.hints import rosterctl, stop_job
 from rosterd_ctl.jobs import open_process
 from rosterd_ctl.output import copy_output, relay
 from rosterd_ctl.planning import one_off
@@ -26,6 +27,7 @@ from rosterd_ctl.project import compose
 from rosterd_ctl.remote.attach import attach, stream_closed
 from rosterd_ctl.remote.engine import Engine, ignore_failure
 from rosterd_ctl.remote.execs import Settings
+from rosterd_ctl.remote.running import ONE_OFF
 
 NEEDS: Final = Needs(
     acts_on="a released service of {project}",
@@ -110,8 +112,26 @@ def run(session: Session, call: Call, entrypoint: str | None) -> int:
             raise
     has_left_it = call.is_detached or (call.settings.has_terminal and exit_code == 0)  # by Docker's keys to detach
     if not has_left_it and _is_running(engine, name):
-        raise stream_closed(host, f"The command is still running in {name}.")
+        raise stream_closed(host, f"The command is still running: {stop_job(host.url, name)} ends it.")
     return exit_code
+
+
+def stop(session: Session, name: str) -> None:
+    """End a container of `run`, such as a shell whose client was killed."""
+    session.survey()  # it finds the project's further hosts
+    urls = session.chosen.selection.hosts
+    for host in session.hosts:
+        if urls and host.url not in urls:
+            continue
+        for container in host.all_containers(session.project):
+            if container.name != name or container.labels.get(ONE_OFF) != "True":
+                continue
+            _end(host.engine, container.id)
+            if _is_running(host.engine, container.id):
+                raise CtlError(f"{name} on {host.name} does not stop: see the log of that host's Docker")
+            print_message(f"done: stopped {name} on {host.name}")
+            return
+    raise Refused(f"{session.project} has no container {name} of `run`: {rosterctl('ps')} lists those as one-off")
 
 
 def _run_with_pipes(command: Sequence[str], environ: Mapping[str, str], end_container: Callable[[], None]) -> int:

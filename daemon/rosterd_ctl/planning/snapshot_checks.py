@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 
+from rosterd_ctl.hints import Hint, stop_job
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.project import units
 from rosterd_ctl.project.model import EXTENSION, Kind, Mount, Project, Service, Storage
-from rosterd_ctl.remote.running import Container, HostState, lock_name
+from rosterd_ctl.remote.running import ONE_OFF, PROJECT, Container, HostState, lock_name
 
 
 def unit_of(project: Project, site: Service) -> list[Service]:
@@ -37,6 +38,12 @@ def writers(project: str, containers: Iterable[Container], sources: Collection[s
     """Return the running containers that may write to these sources, apart from the project's lock."""
     running = (container for container in containers if container.is_running and container.name != lock_name(project))
     return [container for container in running if may_write(container.mounts.values(), sources)]
+
+
+def command_to_stop(project: str, job: Container, url: str) -> Hint:
+    """Return the command that ends a container of `run`, which may be another project's."""
+    owner = job.labels.get(PROJECT, project)
+    return stop_job(url, job.name, "" if owner == project else owner)
 
 
 def obstacles(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
@@ -95,7 +102,10 @@ def _other_writers(definitions: Definitions, unit: list[Service], sources: list[
             yield f"a snapshot would take back what {other.name} writes to its data: give that mount :ro"
     siblings = (container for container in host.containers if container.service not in known)
     for container in writers(definitions.project.name, (*siblings, *host.neighbours), sources):
-        yield f"{container.name} on {host.name} may write its data too: stop that container"
+        remedy = "stop that container"
+        if container.labels.get(ONE_OFF) == "True":
+            remedy += f" with {command_to_stop(definitions.project.name, container, host.url)}"
+        yield f"{container.name} on {host.name} may write its data too: {remedy}"
 
 
 def _placed_on(definitions: Definitions, services: Iterable[Service], host: HostState) -> list[Service]:

@@ -7,7 +7,7 @@ import pytest
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning.snapshot_checks import bypass, sources_of
 from rosterd_ctl.project.model import Mount, Storage
-from rosterd_ctl.remote.running import Container, lock_name, project_folder
+from rosterd_ctl.remote.running import ONE_OFF, PROJECT, Container, lock_name, project_folder
 from tests.unit.ctl.world import World, bind, port, volume
 
 
@@ -54,6 +54,13 @@ def test_a_running_neighbour_counts_but_not_the_lock(world):
         world.plan()
     world.change("web1", neighbours=(replace(cron, status="exited"), replace(cron, name=lock_name("shop"))))
     assert world.steps()
+
+
+def test_refusal_names_the_command_that_ends_another_projects_job(world):
+    mounts = {"/x": Mount(Storage.PATH, project_folder("shop"), "/x")}
+    world.change("web1", neighbours=(Container("1", "job", {PROJECT: "blog", ONE_OFF: "True"}, mounts=mounts),))
+    with pytest.raises(Refused, match=r"`rosterctl run -p blog --on \S*web1 --stop job`"):
+        world.plan()
 
 
 def test_a_folder_within_another_is_copied_once():

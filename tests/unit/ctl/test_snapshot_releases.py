@@ -100,7 +100,8 @@ def test_no_snapshot_is_taken_while_a_job_may_write(world):
     job = docker.add(
         "job", site.image["Id"], labels=site.labels | {ONE_OFF: "True"}, mounts=site.mounts, status="running"
     )
-    assert world.deploy().exit_code == 2
+    refused = world.deploy()
+    assert (refused.exit_code, "--stop job`" in refused.last_line) == (2, True)
     job.end(0)
     assert world.deploy().exit_code == 1
 
