@@ -78,9 +78,10 @@ def test_only_a_deploy_of_the_newer_version_migrates_again(world):
     first = dict(world.images)
     release(world)
     ends(world.roll_back(), 0)
-    second, world.images = world.images, first
+    second = dict(world.images)
+    world.images.update(first)
     ends(world.deploy(), 0, "nothing to do")
-    world.images = second
+    world.images.update(second)
     ends(world.deploy(), 0)
     assert (migration(world), migrating_releases(world)) == ("app2", [1, 2, 4])
 
