@@ -109,6 +109,23 @@ def test_balancer_joins_its_nodes_after_a_reboot(served: Served) -> None:
         served.until_all_answer()
 
 
+def test_nodes_rejoin_a_balancer_that_has_forgotten_them(served: Served) -> None:
+    """No agent looks for a member that has left, and the daemon is stopped. So only the nodes' own retries remain."""
+    balancer = served.balancer
+
+    def has_both_nodes() -> bool:
+        members = balancer.run("SERF_RPC_AUTH=$(cat /etc/rosterd-node/rpc_key) serf members -status=alive").output
+        return all(web.address in members for web in served.webs)
+
+    with traffic(served.cluster, balancer):
+        balancer.succeed("systemctl stop rosterd rosterd-agent && rm /var/lib/rosterd-node/snapshot")
+        with stopwatch("rejoin"):
+            balancer.succeed("systemctl start rosterd-agent")
+            until(has_both_nodes, "rejoin of both web nodes", 60)
+        balancer.succeed("systemctl start rosterd")
+        until_settled(served)
+
+
 def test_no_request_fails_when_daemon_or_agents_are_killed(served: Served) -> None:
     """Requests pass through neither of them, and systemd restarts both."""
     killed = ((served.balancer, "rosterd"), (served.balancer, "rosterd-agent"), (served.webs[0], "rosterd-agent"))
