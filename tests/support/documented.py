@@ -139,6 +139,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "(umask 077 && sudo tar -cz rosterd >settings.tar.gz)",
         "./rosterd-host token",
     ),
+    "needs a Docker host; tests/e2e/test_referenced_files.py has one": ("rosterctl reload",),
     "needs Docker hosts with sshd; tests/e2e/test_rosterctl.py has them": (
         "rosterctl setup",
         "rosterctl deploy",
