@@ -42,6 +42,11 @@ class Clash:
     """A service that looks the name up, and can get either answer; empty if there is none."""
     is_other_down: bool = field(compare=False)
 
+    @property
+    def warning(self) -> str:
+        """The text for a project that runs already. A plain deploy would leave its database on the old network."""
+        return f"{self}. In that deploy, name all services, since a data service changes only if it is named"
+
     def __str__(self) -> str:
         other = f"{self.other}, which is down," if self.is_other_down else self.other
         return (
@@ -89,7 +94,7 @@ def judge(
         elif clash.is_other_down:
             continue
         elif clash.user:
-            warnings.append(str(clash))
+            warnings.append(clash.warning)
         else:
             unused.append(clash)
     return SharedNames(refusals, warnings, list(_notes(unused)))
@@ -98,7 +103,7 @@ def judge(
 def present_warnings(hosts: Sequence[HostState], history: History, neighbours: Mapping[str, Neighbours]) -> list[str]:
     """Return the used names that lead to two projects today."""
     clashes = _distinct(_clashes(_own_endpoints(hosts, history), _other_endpoints(hosts, neighbours)))
-    return [str(clash) for clash in clashes if clash.user and not clash.is_other_down]
+    return [clash.warning for clash in clashes if clash.user and not clash.is_other_down]
 
 
 def may_share_network(project: Project) -> bool:
