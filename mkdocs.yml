@@ -39,6 +39,7 @@ nav:
       - Hosts: docs/guide/hosts.md
       - Daily work: docs/guide/monitoring.md
       - Backup and upgrade: docs/guide/backup.md
+      - Moving data: docs/guide/data.md
       - Troubleshooting: docs/guide/troubleshooting.md
   - Reference:
       - Commands: docs/reference/commands.md

@@ -6,50 +6,19 @@ import json
 import re
 import shutil
 import signal
-from dataclasses import dataclass
 
 import pytest
 
-from testbed.containers.hosts import Host
-from testbed.containers.lab import Lab, needs_lab
+from testbed.containers.lab import needs_lab
 from testbed.containers.quick_start import documented, failed
 from testbed.polling import until
 from tests.e2e.laptop import Checkout, Laptop, base_images, connect_by_wireguard, logins
 from tests.e2e.readme import containers, printed, until_served
+from tests.e2e.team import NOTES, SHOP, Team
 
 pytestmark = [needs_lab, pytest.mark.minutes]
 
 PAGE = "docs/guide/deploys.md"
-SHOP, NOTES = "shop.example.org/orders", "notes.example.org/"
-
-
-@dataclass
-class Team:
-    lab: Lab
-    laptop: Laptop
-    web1: Host
-    web2: Host
-    shop: Checkout
-
-    def traffic(self, url, *methods):
-        return self.lab.stranger.traffic(self.web1.address, url, 4, methods or ("GET",))
-
-    def page(self, url):
-        return self.lab.stranger.get(self.web1.address, url, timeout_s=40).body.split()
-
-    def status(self, url):
-        return self.lab.stranger.get(self.web1.address, url).status
-
-    def order(self, url):
-        site, _, path = url.partition("/")
-        self.web1.run(f"curl -fsS --noproxy '*' -X POST -H 'Host: {site}' http://127.0.0.1/{path}")
-
-    def orders(self, url):
-        return int(self.page(url)[2])
-
-    def worker(self):
-        (name,) = containers(self.web1, "shop", "worker")
-        return self.web1.docker("exec", name, "cat", "VERSION")
 
 
 @pytest.fixture(scope="module")

@@ -198,6 +198,32 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         'rosterctl deploy -p "shop-$ID" -f compose.yaml -f preview.yaml --env-file preview.env --on ssh://web1 --yes',
         'rosterctl down -p "shop-$ID" --on ssh://web1 --volumes --confirm "shop-$ID" --yes',
     ),
+    "needs Docker hosts with sshd; tests/e2e/test_moving_data.py has them": (
+        (
+            "rosterctl maint --service shop.example.org "
+            "  && rosterctl down --keep-names --yes "
+            "  && rosterctl deploy --copy-data "
+            "  && rosterctl ready --service shop.example.org"
+        ),
+        "ssh web1 docker volume rm shop_db",
+        (
+            "rosterctl deploy --dry-run db "
+            "  && rosterctl maint --service shop.example.org "
+            "  && rosterctl down --keep-names --yes "
+            "  && rosterctl deploy db "
+            "  && (umask 077 && rosterctl exec db pg_dump -U postgres -Fc >~/upgrade.new "
+            "&& mv ~/upgrade.new ~/upgrade.dump) "
+            "  && rosterctl down --keep-names --yes"
+        ),
+        (
+            "rosterctl deploy db "
+            "  && rosterctl exec db pg_restore -U postgres -d postgres --single-transaction <~/upgrade.dump "
+            "  && rosterctl exec db vacuumdb -U postgres --analyze-only "
+            "  && rosterctl deploy "
+            "  && rosterctl ready --service shop.example.org"
+        ),
+        "ssh web1 docker volume rm shop_db && rm ~/upgrade.dump",
+    ),
     "downloads packages, and installs into the reader's home": ("pipx install .", "pipx install --force ."),
     "signs in on other Docker hosts": (
         "docker save rosterd-registrar | ssh web2 docker load",

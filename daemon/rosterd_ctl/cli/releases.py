@@ -63,6 +63,7 @@ def _release_options(function: Command) -> Command:
 @click.argument("services", metavar="[SERVICE]...", nargs=-1)
 @_release_options
 @_other_version_options
+@click.option("--copy-data", is_flag=True, help="Copy the data of each service that has a new host, after `down`")
 @click.option("--skip-init", is_flag=True, help="Run no migration")
 @click.option("--rollback", "is_rollback", is_flag=True, help="The same as `rosterctl rollback`")
 def deploy(
@@ -70,6 +71,7 @@ def deploy(
     services: Sequence[str],
     dry_run: bool,
     yes: bool,
+    copy_data: bool,
     skip_init: bool,
     new_data: bool,
     **judging: Any,  # noqa: ANN401
@@ -81,7 +83,11 @@ def deploy(
     options = Options(yes, dry_run, judging=Judging(**judging))
     if not options.judging.is_rollback:
         with current_session(options) as session:
-            deploy_command.deploy(session, services, skips_migrations=skip_init, allows_new_data=new_data)
+            deploy_command.deploy(
+                session, services, skips_migrations=skip_init, allows_new_data=new_data, copies_data=copy_data
+            )
+    elif copy_data:
+        raise Refused("a rollback copies no data: omit --copy-data")
     elif services:
         raise Refused("a rollback is for the whole project: name no service")
     else:

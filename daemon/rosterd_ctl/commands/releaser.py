@@ -23,6 +23,7 @@ from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message, print_table
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.planning import shared_names
+from rosterd_ctl.planning.moves import copies_of, describe_moves, hosts_after, ledger_after
 from rosterd_ctl.planning.plan import Action, Plan, Request, make_plan
 from rosterd_ctl.planning.questions import may_take_data
 from rosterd_ctl.project.model import Kind
@@ -34,13 +35,14 @@ from rosterd_ctl.state.ledger import Attempt, Ledger, Replica
 from rosterd_ctl.state.neighbours import read_neighbours
 from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import Survey
+from rosterd_ctl.transfer.data import copy_data
 
 
 def release_version(
     session: Session, request: Request, commit: str, *, allows_new_data: bool, rollback_to: int | None = None
 ) -> None:
     """Plan the release of another version, and carry it out. Raises CtlError unless that version runs in the end."""
-    states = session.seen.states
+    states = hosts_after(request.moves, session.seen.states, request.project)
     if allows_new_data:
         states = [state.without_missing() for state in states]
     request = with_neighbours(session, request)
@@ -92,7 +94,7 @@ class Releaser(Change):
     def _print_plan(self) -> None:
         plan = self._plan
         print_table([("SERVICE", "KIND", "HOSTS", "PLAN"), *plan.rows()])
-        for line in plan.images:
+        for line in (*plan.images, *describe_moves(self._request.moves)):
             print_message(line)
         retired = [describe_retired(container, host.name) for host, container in self._session.retired_containers()]
         for note in (*plan.notes, *retired, *plan.ended_drains(self._served_before)):
@@ -129,6 +131,9 @@ class Releaser(Change):
         self._release = self._new_release()
         records.ledger = session.remove_retired()
         session.artifacts.send_files(plan.definitions, plan.created)
+        if moves := self._request.moves:
+            copy_data(plan.definitions.project, copies_of(moves), session.hosts)
+            records.ledger = ledger_after(moves, records.ledger)
         if not self._request.is_restart:
             require_room(plan, records.locks)
         records.ledger = self._with_attempt(records.ledger).with_external(self._request.external)

@@ -137,7 +137,8 @@ def _moved_mounts(definitions: Definitions, service: Service, host: HostState) -
             if present.source != mount.source:
                 yield (
                     f"{mount.target} is {present.source} on {host.name}, and would become {mount.source}: undo that "
-                    f"change, or copy the data and remove the container with {_removal_command(container, host)}"
+                    f"change. To leave the old data behind, run {rosterctl('down', '--keep-names')}, and then "
+                    f"{rosterctl('deploy')}. For a new major version of a database, follow docs/guide/data.md"
                 )
 
 

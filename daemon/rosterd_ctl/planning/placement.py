@@ -149,7 +149,8 @@ def _refuse_move(service: Service, names: set[str], allowed: Sequence[HostState]
     if left := sorted(names - {host.name for host in allowed}):
         raise Refused(
             f"{service.name} has its data on {left[0]}, and would lose it: keep that host in x-rosterd.hosts. To move "
-            f"the service, run {rosterctl('down')}, copy its data, and name the new host in its own x-rosterd.hosts. "
+            f"the service, name the new host in its own x-rosterd.hosts, and run {rosterctl('down', '--keep-names')} "
+            f"and {rosterctl('deploy', '--copy-data')}, as in docs/guide/data.md. "
             f"If {left[0]} is lost, wait for it, or name the new host there and load the data from a backup"
         )
 

@@ -14,6 +14,7 @@ from rosterd_ctl.planning import checks, notes, questions, shared_names
 from rosterd_ctl.planning.carry_over import carry_over, predates_details
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.image_changes import format_changes, image_changes
+from rosterd_ctl.planning.moves import Move
 from rosterd_ctl.planning.placement import place
 from rosterd_ctl.planning.rollback import changed_migrations
 from rosterd_ctl.project import guesses, units
@@ -97,6 +98,8 @@ class Request:
     doubts: Sequence[str] = ()
     """About the checkout. They stop no script."""
     is_restart: bool = False
+    moves: Sequence[Move] = ()
+    """The services whose data is copied to their new host first."""
     unused_external: External = field(default_factory=External)
     """What the file calls external, although `project` may lack it since no service uses it."""
     neighbours: Mapping[str, Neighbours] = field(default_factory=dict)
@@ -226,6 +229,10 @@ class Planner:
         prepared = _project_to_restore if request.is_rollback else _project_to_deploy
         project = carry_over(prepared(request.project, history), hosts, history)
         return Definitions(project, place(project, request.urls, hosts, history.layout))
+
+    @property
+    def definitions(self) -> Definitions:
+        return self._definitions
 
     def plan(self) -> Plan:
         steps, removed = self._steps(), self._removed()
@@ -567,9 +574,10 @@ class Planner:
                 elif host.running(service.name):
                     changes.append(f"is stopped on {host.name}, which is no longer among its hosts")
             yield from (f"{service.name}: {each}" for each in changes)
-            left = set(layout.data_hosts.get(service.name, ())) - {host.name for host in self._placed[service.name]}
-            if left and self._project.data_of(service):
-                yield f"{service.name} leaves {min(left)}, and its data there is not copied"
+        for service in self._services.values():
+            # The history takes the new host of a service that is down, also if this release does not start it.
+            if service in created or not any(host.of(service.name) for host in self._hosts):
+                yield from questions.abandoned_data(self._definitions, service, layout, self._request.moves)
         for name in removed:
             yield f"{name} is not part of this release, and is stopped; its volumes stay"
         for name in sorted(layout.urls.keys() - {host.name for host in self._hosts}):

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning.definitions import Definitions, lenders
+from rosterd_ctl.planning.moves import Move
 from rosterd_ctl.planning.placement import shipped_path
 from rosterd_ctl.project.model import Project, Service, Storage
 from rosterd_ctl.remote.running import Container, HostState
+from rosterd_ctl.state.history import Layout
 from rosterd_node.registrar.labels import PREFIX
 from rosterd_node.tag_names import ALLOW, RULES
 
@@ -113,6 +116,18 @@ def data_questions(
         owner = owners.get(placed.source)
         if owner and not has_writer and placed.source not in recorded:
             yield f"writes {placed.source} on {host.name}, which has the data of another project, {owner}"
+
+
+def abandoned_data(definitions: Definitions, service: Service, before: Layout, moves: Sequence[Move]) -> Iterator[str]:
+    """Yield the data that stays on a host which its service leaves."""
+    had = set(before.data_hosts.get(service.name, ()))
+    placed = {host.name for host in definitions.placement.hosts[service.name]}
+    if move := next((move for move in moves if move.service == service.name), None):
+        for source in move.left_behind:
+            yield f"{service.name} no longer mounts {source} of {move.old_host}, which is not copied"
+    elif had - placed and definitions.project.data_of(service):
+        remedy = f": {rosterctl('deploy', '--copy-data')} copies it" if placed - had else ""
+        yield f"{service.name} leaves {min(had - placed)}, and its data there is not copied{remedy}"
 
 
 def _changed_variables(service: Service, container: Container, image_variables: Mapping[str, str]) -> set[str]:

@@ -47,7 +47,7 @@ NEEDS: Final = Needs(
 )
 
 
-def take_down(session: Session, *, deletes_data: bool) -> None:
+def take_down(session: Session, *, deletes_data: bool, keeps_names: bool = False) -> None:
     """Print what the hosts have of the project, and remove it."""
     session.survey()
     gaps = _gaps(session)
@@ -56,14 +56,14 @@ def take_down(session: Session, *, deletes_data: bool) -> None:
             f"--volumes needs every host, but {'; '.join(gaps)}\n"
             f"If a host is lost for good, take it out of x-rosterd, and run {rosterctl('deploy')} first"
         )
-    removal = _Removal(session, gaps, deletes_data=deletes_data)
+    removal = _Removal(session, gaps, deletes_data=deletes_data, keeps_names=keeps_names)
     if not removal.has_anything():
         names = ", ".join(host.name for host in session.hosts)
         print_message(f"nothing to do: there is no project {session.project} on {names}")
         return
     print_table([("HOST", "KIND", "NAME", "PLAN"), *removal.rows()])
-    for gap in gaps:
-        print_message(f"warning: {gap}")
+    for warning in (*gaps, *removal.warnings()):
+        print_message(f"warning: {warning}")
     session.carry_out(removal)
 
 
@@ -78,7 +78,8 @@ def _gaps(session: Session) -> list[str]:
 
 
 class _Removal(Change):
-    def __init__(self, session: Session, gaps: Sequence[str], *, deletes_data: bool) -> None:
+    def __init__(self, session: Session, gaps: Sequence[str], *, deletes_data: bool, keeps_names: bool) -> None:
+        self._keeps_names = keeps_names
         self._session, self._project, self._gaps, self._deletes_data = session, session.project, gaps, deletes_data
         self._hosts = {host.name: host for host in session.hosts}
         self._all_names, self._served = session.found.names, session.found.served()
@@ -133,10 +134,20 @@ class _Removal(Change):
         for wave in self._waves:
             yield from ((host, "container", container.name, "remove") for host, container in wave)
         for name in self._site_names:
-            yield "-", "site", name, "free its names"
+            yield "-", "site", name, "keep its names for a day" if self._keeps_names else "free its names"
         for resource in self._resources:
             fate = f"keep, since {resource.keep_reason}" if resource.keep_reason else "delete"
             yield resource.host, resource.type, resource.name, fate
+
+    def warnings(self) -> Iterator[str]:
+        """Yield the sites whose visitors may be meant to get the maintenance page, and will not."""
+        closed = self._sites.in_maintenance()
+        for name in self._site_names:
+            if self._keeps_names and name not in closed:
+                maint = rosterctl("maint", "--service", name)
+                yield f"{name} is not in maintenance, so its visitors get a plain 503: {maint} gives them the page"
+            elif name in closed and not self._keeps_names and not self._deletes_data:
+                yield f"{name} loses its maintenance page with its names: --keep-names keeps both"
 
     # --- the steps of the session ----------------------------------------------------------------------------------
 
@@ -186,7 +197,8 @@ class _Removal(Change):
         emptied = [replace(state, containers=()) for state in self._session.seen.states]
         records.ledger = records.ledger.with_hosts(emptied).without_retired_on(self._hosts)
         records.save()
-        problems = [*self._gaps, *self._sites.forget(self._site_names)]
+        freed = [] if self._keeps_names else self._site_names
+        problems = [*self._gaps, *self._sites.forget(freed)]
         records.require_locks()
         in_parallel(self._delete_on, self._hosts)
         if problems:

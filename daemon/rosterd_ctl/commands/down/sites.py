@@ -36,6 +36,10 @@ class Sites:
                 raise Refused(f"the balancer on {host.name} lacks {CLAIMS}: check its disk, and unset proxy.state_dir")
         return sorted(names)
 
+    def in_maintenance(self) -> set[str]:
+        """Return the names of all sites that show the maintenance page."""
+        return {site["name"] for site in read_view(self._balancers[0]).status["services"] if site["maintenance"]}
+
     def drain(self) -> None:
         """End the sites' traffic. It uses `maint`, since `drain` leaves the last servers of a site in the traffic."""
         views = in_parallel(read_view, self._balancers)

@@ -1,0 +1,173 @@
+"""The recipes of docs/guide/data.md as they are printed, on two hosts, while clients read and write."""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import contextmanager
+from itertools import groupby
+
+import pytest
+
+from testbed.containers.lab import needs_lab
+from testbed.containers.quick_start import build, documented
+from testbed.polling import until
+from tests.e2e.laptop import PROJECTS, Laptop, base_images, connect_by_wireguard
+from tests.e2e.readme import containers, printed
+from tests.e2e.team import NOTES, SHOP, Team
+
+pytestmark = [needs_lab, pytest.mark.minutes, pytest.mark.release]
+
+MOVE, UPGRADE = "data.md#move-a-service-to-another-host", "data.md#upgrade-postgres"
+NOTES_FOLDER = "/var/lib/rosterctl/projects/notes/data/data"
+
+
+@pytest.fixture(scope="module")
+def team(shared_lab):
+    images = base_images() | {"postgres:15": build("rosterd-test-old-postgres", str(PROJECTS / "old-postgres"))}
+    laptop = Laptop(shared_lab, images)
+    web1, web2 = laptop.add_host("web1", images), laptop.add_host("web2", images)
+    connect_by_wireguard(web1, web2, documented("docs/guide/hosts.md", "ini")[0])
+    shop = laptop.check_out("shop", "shop")
+    shop.write("compose.yaml", documented("docs/guide/deploys.md", "yaml")[0])
+    shop.write(".env", "DB_PASSWORD=secret\n")
+    shop.run("setup")
+    return Team(shared_lab, laptop, web1, web2, shop)
+
+
+def apply_diff(checkout, section):
+    """Make the edit that a section shows. Each added line follows the line before it."""
+    (diff,) = printed(section, "diff")
+    lines, at = (checkout.folder / "compose.yaml").read_text().splitlines(), 0
+    for mark, text in ((line[0], line[1:]) for line in diff.splitlines()):
+        if mark == "+":
+            lines.insert(at, text)
+        else:
+            at = lines.index(text, at)
+        if mark == "-":
+            del lines[at]
+        else:
+            at += 1
+    checkout.write("compose.yaml", "\n".join([*lines, ""]))
+
+
+@contextmanager
+def visitors(team, url):
+    """Read and write meanwhile. Each response must be the app's or the maintenance page, and each write must stay."""
+    until(lambda: team.status(url) == 200, "the site")
+    before = team.orders(url)
+
+    def await_writes():
+        seen = len(responses)
+        until(lambda: sum(each.status == 200 for each in responses[seen:]) >= 8, "further requests to be served")
+
+    with team.traffic(url, "GET", "POST") as responses:
+        await_writes()
+        yield
+        await_writes()
+    written = sum(each.method == "POST" and each.status == 200 for each in responses)
+    print(f"{url}: {Counter(each.status for each in responses)}, {before} rows + {written} writes")  # noqa: T201
+    assert not [each for each in responses if each.status != 200 and "maintenance" not in each.body.lower()]
+    assert [status for status, _ in groupby(each.status for each in responses)] == [200, 503, 200]
+    assert team.orders(url) == before + written
+
+
+def listing(host, source):
+    """Return the name, type, owner, mode and link of each entry of a volume or a folder."""
+    find = ["/data", "-printf", r"%P %y %U:%G %m %l\n"]
+    options = ["--rm", "--network=none", f"--volume={source}:/data:ro", "--entrypoint=find"]
+    return sorted(host.docker("run", *options, "other-django", *find).splitlines())
+
+
+def sql(shop, statement):
+    return shop.run(f'exec db psql -U postgres -Atc "{statement}"').strip()
+
+
+def test_postgres_is_upgraded_and_then_moved(team):
+    shop = team.shop
+    shop.edit("postgres:17", "postgres:15")
+    shop.run("deploy")
+    sql(shop, "CREATE TABLE items AS SELECT n, md5(n::text) FROM generate_series(1, 100000) n")
+    items = "SELECT count(*), md5(string_agg(md5, '' ORDER BY n)), left(version(), 13) FROM items"
+    before = sql(shop, items)
+    assert before.endswith("PostgreSQL 15")
+
+    upgrade(team)
+    assert sql(shop, items) == before.replace("PostgreSQL 15", "PostgreSQL 17")
+
+    move, delete = printed(MOVE, "sh")
+    apply_diff(shop, MOVE)
+    assert "--copy-data" in shop.run("deploy --yes", 2)
+    with visitors(team, SHOP):
+        shop.paste(move)
+    assert (containers(team.web1, "shop", "db"), containers(team.web2, "shop", "db")) == ([], ["shop-db-1"])
+    assert sql(shop, items) == before.replace("PostgreSQL 15", "PostgreSQL 17")
+    shop.paste(delete.replace("shop_db", "shop_db17"))
+    assert "nothing to do" in shop.run("deploy")
+    shop.run("down --volumes --yes --confirm shop")
+    assert "shop_db" not in team.web2.docker("volume", "ls")
+
+
+def upgrade(team):
+    shop, dump = team.shop, team.laptop.home / "upgrade.dump"
+    make, load, delete = printed(UPGRADE, "sh")
+    old_file = (shop.folder / "compose.yaml").read_text()
+    apply_diff(shop, UPGRADE)
+    assert "docs/guide/data.md" in shop.paste(make, 2), "the file was edited too early"
+    shop.write("compose.yaml", old_file)
+
+    with visitors(team, SHOP):
+        shop.paste(make)
+        apply_diff(shop, UPGRADE)
+        whole = dump.read_bytes()
+        dump.write_bytes(whole[: len(whole) // 2])
+        shop.paste(load, 1)
+        assert sql(shop, "SELECT count(*) FROM pg_stat_user_tables") == "0"
+        dump.write_bytes(whole)
+        shop.paste(load)
+    assert "PG_VERSION f" in "\n".join(listing(team.web1, "shop_db"))
+    shop.paste(delete)
+
+
+def test_site_moves_with_its_folder_after_a_cut_copy(team):
+    """It also has an anonymous volume, and a single file that it has written."""
+    web1, web2, notes = team.web1, team.web2, team.laptop.check_out("notes", "notes")
+    notes.edit('"./title:/etc/title:ro"]', '"./title:/etc/title", /cache]\n    x-rosterd: {hosts: [ssh://web1]}')
+    notes.run("deploy")
+    web1.docker("exec", "notes", "sh", "-ec", FILL)
+    files = "cat /etc/title /cache/entry; sha256sum /data/private/*; stat -c '%n %u:%g %a %h %Y' /data/private/*"
+    before = web1.docker("exec", "notes", "sh", "-ec", files)
+    move = printed(MOVE, "sh")[0].replace("shop.example.org", "notes.example.org")
+
+    notes.edit("{hosts: [ssh://web1]}", "{hosts: [ssh://web2]}")
+    notes.write("data/development.db", "")
+    arriving = web2.folder / NOTES_FOLDER.removeprefix("/var/lib/")
+    with visitors(team, NOTES):
+        notes.paste(move.partition("&& rosterctl deploy")[0] + "&& true")
+        with notes.at("deploy --copy-data", f"copying {NOTES_FOLDER}") as process:
+            until(lambda: next(arriving.rglob("large"), None), "a part of the copy", every_s=0.01)
+            sender_of(process).kill()
+        assert not containers(web2, "notes")
+        assert notes.outcomes() == ["kept"]
+        until(lambda: len(listing(web2, NOTES_FOLDER)) == 1, "the cut copy to be cleared")
+        notes.paste(move)
+    assert web2.docker("exec", "notes", "sh", "-ec", files) == before
+    assert listing(web2, NOTES_FOLDER) == listing(web1, NOTES_FOLDER)
+    print(*listing(web2, NOTES_FOLDER), before, sep="\n")  # noqa: T201
+
+    notes.edit("{hosts: [ssh://web2]}", "{hosts: [ssh://web1]}")
+    assert "is not overwritten" in notes.paste(move, 2), "web1 has the old copy"
+    notes.run("down --yes")
+    assert team.status(NOTES) == 404
+
+
+FILL = """
+echo written >/etc/title; echo cached >/cache/entry; cd /data; mkdir private; head -c 60M /dev/urandom >private/large
+echo key >'private/a key'; ln 'private/a key' private/twin; ln -s private/twin link
+chown -R 1234:5678 . ; chmod 600 private/twin; chmod 2750 private; chmod 751 .
+"""
+
+
+def sender_of(process):
+    """Return the client of Docker through which this rosterctl reads the old host's archive."""
+    (sender,) = (child for child in process.children() if "gzip -1" in " ".join(child.cmdline()))
+    return sender
