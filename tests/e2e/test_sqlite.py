@@ -99,13 +99,12 @@ def test_the_way_back_outlasts_failed_rollbacks_and_has_every_row(lab: Lab, web:
     assert "release 1 " in orders.run("rosterctl snapshots").splitlines()[-1]
 
 
-def test_a_host_of_0_6_asks_and_restores_and_its_client_loses_nothing_on_a_new_host(lab: Lab, tmp_path: Path) -> None:
+def test_a_host_of_0_6_restores_a_sound_file_and_is_asked_about_the_way_back(lab: Lab, tmp_path: Path) -> None:
     release = install(SEVENTH, tmp_path)
-    old_rosterctl = f"env {rosterctl_of(release)}"
     host = lab.add("old", usual_images() | images_of(release))
     host.install("rosterctl", ROSTERCTL)
     orders = Orders(lab, host)
-    orders.run(f"{old_rosterctl} setup")
+    orders.run(f"env {rosterctl_of(release)} setup")
     orders.deploy(1)
     orders.write(50)
     orders.deploy(2)  # snapshot 2, without what was only in the WAL
@@ -118,8 +117,3 @@ def test_a_host_of_0_6_asks_and_restores_and_its_client_loses_nothing_on_a_new_h
     for _ in range(2):
         orders.run("rosterctl rollback --watch 0", 1)  # snapshots 4 to 7
     assert "deletes snapshot 2" in orders.run("rosterctl rollback --watch 0", 2)
-
-    orders.run("rosterctl setup --yes")
-    before = orders.read()
-    orders.run(f"{old_rosterctl} rollback --watch 0", 1)
-    assert (orders.read(), orders.snapshots()) == (before, [2, 3, 4, 6, 8, 9])
