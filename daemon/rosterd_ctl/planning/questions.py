@@ -84,11 +84,14 @@ def _items(value: str) -> set[str]:
 
 def may_take_data(project: Project, hosts: Collection[HostState]) -> bool:
     """Return whether a project is to write a volume or a path that is new to it, and that may be another project's."""
+    known: set[str] = set()
+    for host in hosts:
+        known.update(source for sources in host.data.values() for source in sources.values())
+        known.update(mount.source for container in host.containers for mount in container.mounts.values())
     for service in project.services.values():
-        recorded = {source for host in hosts for source in host.data.get(service.name, {}).values()}
         for mount in service.mounts:
             exists = mount.storage is Storage.PATH or any(mount.source in host.volumes for host in hosts)
-            if mount.holds_data and exists and mount.source not in recorded:
+            if mount.holds_data and exists and mount.source not in known:
                 return True
     return False
 
