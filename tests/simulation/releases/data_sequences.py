@@ -79,7 +79,11 @@ class DataSequence:
         network = choice([{"name": f"{PROJECT}_default"}] * 4 + [{"name": "lan"}, {"name": "lan", "external": True}])
         if network.get("external"):
             self._home.docker.create_network(network["name"])
-        return Source(PROJECT, services, own_volumes(PROJECT), {"default": network})
+        volumes = own_volumes(PROJECT)
+        if self._chance(0.2):
+            volumes["db"] = {"name": "orders", "external": True}
+            self._home.docker.create_volume("orders")
+        return Source(PROJECT, services, volumes, {"default": network})
 
     def _choose_mount(self, key, target):
         named, anonymous = {"type": "volume", "source": key}, {"type": "volume"}
@@ -212,10 +216,13 @@ class DataSequence:
         assert self.writes, "nothing was written"
 
     def _end_jobs(self):
+        """End the containers that `run` has left behind."""
+        world, source = self._world, self._world.source
         for container in self._home.docker.all():
             if container.is_one_off:
-                self.log.append(f"# {container.name} ends")
-                container.end(0)
+                world.source = self._production if container.project == PROJECT else self._preview
+                self._run_and_check(f"run --stop {container.name}", partial(world.stop_job, container.name), [])
+        world.source = source
 
     # --- commands --------------------------------------------------------------------------------------------------
 

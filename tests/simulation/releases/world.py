@@ -20,7 +20,7 @@ from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning.plan import Request
 from rosterd_ctl.project.checkout import Selection, Targets
 from rosterd_ctl.project.kinds import build_project
-from rosterd_ctl.project.model import COMPLETED, Image
+from rosterd_ctl.project.model import COMPLETED, External, Image
 from rosterd_ctl.project.sources import Sources
 from rosterd_ctl.remote.engine import FAILURES, describe_error
 from rosterd_ctl.remote.execs import Settings
@@ -109,6 +109,13 @@ class Source:
     volumes: dict
     networks: dict = field(default_factory=dict)
     images: dict = field(default_factory=dict)
+
+    @property
+    def external(self):
+        def names(parts):
+            return tuple(part["name"] for part in parts.values() if part.get("external"))
+
+        return External(names(self.volumes), names(self.networks))
 
 
 def own_volumes(project):
@@ -211,6 +218,9 @@ class World:
         call = exec_command.Call(service, command, Settings(has_terminal=True))
         return self.run(exec_command.NEEDS, partial(exec_command.run, call=call, entrypoint=None), accidents)
 
+    def stop_job(self, name, *, accidents=()):
+        return self.run(exec_command.NEEDS, partial(exec_command.stop, name=name), accidents)
+
     def restore(self, number, *, starts=True, accidents=()):
         action = partial(restore_snapshot.restore, number=number, starts=starts)
         return self.run(restore_snapshot.NEEDS, action, accidents, Judging(given_wait_s=20))
@@ -296,7 +306,9 @@ class World:
 
         selection = selection or Selection()
         targets = Targets(selection.name or self.source.name, selection.hosts or self.hosts)
-        chosen = ChosenProject(selection, SimpleNamespace(person=lambda: "ann", has_project=True), targets)
+        checkout = SimpleNamespace(person=lambda: "ann", has_project=True)
+        external = self.source.external if needs.reads_external else External()
+        chosen = ChosenProject(selection, checkout, targets, external=external)
         options = Options(yes=True, judging=judging or Judging(), **options)
         command = self.command = Command(on_call=on_call)
         task = self.scheduler.spawn(main, command, is_main=True)

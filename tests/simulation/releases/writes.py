@@ -15,6 +15,7 @@ from functools import cache
 from itertools import count
 
 from rosterd_ctl.remote.running import RELEASE, project_folder
+from rosterd_node.lock.protocol import HISTORY
 from rosterd_node.lock.snapshots import FOLDER
 from tests.simulation.releases.connection import Machine
 
@@ -39,6 +40,11 @@ def snapshots_of(world, project):
     return found
 
 
+def _is_on(machine, project):
+    """What `down --volumes` has left is nobody's data."""
+    return machine.docker.has(f"{project_folder(project)}/{HISTORY}")
+
+
 def _snapshot_folder(project):
     return f"{project_folder(project)}/{FOLDER}"
 
@@ -60,8 +66,7 @@ class Agreement:
     """What a command has announced. The person agrees to all of it, but relies on the file's `external`."""
 
     def __init__(self, source, output, snapshots_before):
-        self._project = source.name
-        self._external = {volume["name"] for volume in source.volumes.values() if volume.get("external")}
+        self._project, self._external = source.name, source.external.volumes
         questions = "\n".join(re.findall(r"(?m)^attention: .*", output))
         self._deleted = re.findall(r"(?m)^(\S+) +(?:volume|path) +(\S+) +delete$", output) if questions else []
         self._in_deleted_snapshots = set()
@@ -104,7 +109,7 @@ class Writes:
         self._owed[row] = Write(project, container.service, target, machine, source)
         if container.project != project:
             self._strays.append(f"the write {row} has reached {container.name}")
-        elif owner != project and source not in self._shared_volumes():
+        elif owner != project and _is_on(machine, owner) and source not in self._shared_volumes():
             self._strays.append(f"the write {row} has reached {source}, which has the data of {owner}")
 
     def give_up(self, rows):
