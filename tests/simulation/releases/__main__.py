@@ -1,31 +1,47 @@
-"""The second half of `make simulate`. `SEQUENCES` has the seeds; `MAX_S` and `JOBS` are as for the first half."""
+"""The releases' part of `make simulate`. `SEQUENCES` and `DATA_SEQUENCES` have the seeds of the two kinds of sequence.
+
+`MAX_S` limits the time of each kind, and `JOBS` the number of processes.
+"""
 
 import math
 import os
 import sys
 import time
 from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 
-from tests.simulation.releases.sequences import violation
+from tests.simulation.releases.data_sequences import DataSequence
+from tests.simulation.releases.sequences import Sequence, violation
+
+KINDS = (
+    ("SEQUENCES", "1-100", Sequence, "sequences of releases"),
+    ("DATA_SEQUENCES", "1-60", DataSequence, "sequences with writes"),
+)
 
 
-def main():
-    first, _, last = os.environ.get("SEQUENCES", "1-100").rpartition("-")
+def holds(variable, default, kind, title):
+    """Run the sequences of one kind, print the result, and return whether all have kept the laws."""
+    first, _, last = os.environ.get(variable, default).rpartition("-")
     seeds, held = range(int(first or 1), int(last) + 1), 0
     give_up_at = time.monotonic() + float(os.environ.get("MAX_S") or math.inf)
     processes = ProcessPoolExecutor(int(os.environ.get("JOBS") or os.cpu_count() or 1))
     try:
-        for seed, broken in zip(seeds, processes.map(violation, seeds), strict=True):
+        for seed, broken in zip(seeds, processes.map(partial(violation, kind=kind), seeds), strict=True):
             if broken:
-                sys.stdout.write(f"{broken}\nSEQUENCES={seed}-{seed} SEEDS=1 make simulate runs it again\n")
-                return 1
+                others = " ".join(f"{other}=1" for other, *_ in KINDS if other != variable)
+                sys.stdout.write(f"{broken}\n{variable}={seed}-{seed} {others} SEEDS=1 make simulate runs it again\n")
+                return False
             held += 1
             if time.monotonic() >= give_up_at:
                 break
     finally:
         processes.shutdown(cancel_futures=True)
-    sys.stdout.write(f"{held} sequences of releases hold\n")
-    return 0
+    sys.stdout.write(f"{held} {title} hold\n")
+    return True
+
+
+def main():
+    return 0 if all(holds(*kind) for kind in KINDS) else 1
 
 
 if __name__ == "__main__":
