@@ -154,6 +154,7 @@ def one_off(
         raise Refused(f"this would start a second {name}: give a command, as in {rosterctl('run', name, 'sh')}")
     if service.kind is Kind.MIGRATION and not has_command:
         _require_decided(service, history)
+        _require_serving_release(service, hosts, history)
     names = {other.name: _host_names(other, history) for other in project.services.values()}
     definitions = Definitions(project, placement_on(project, names, hosts, history.layout))
     placed = definitions.placement.hosts[name]
@@ -178,6 +179,21 @@ def _require_decided(migration: Service, history: History) -> None:
             f"release {release.number} is unfinished, and changes {migration.name}: wait for its end. "
             f"If its run has died, run {remedy} first"
         )
+
+
+def _require_serving_release(migration: Service, hosts: Sequence[HostState], history: History) -> None:
+    """Raise Refused if a partial release has brought a migration, and has left a site on an earlier release."""
+    release = history.last_effective
+    if not release or not release.project or not history.is_partial or migration.name not in release.hosts:
+        return
+    for site in release.project.services_of_kind(Kind.SITE):
+        has_started = site.name in release.replaced
+        running = {container.release or 0 for host in hosts for container in host.running(site.name)}
+        if not has_started or max(running, default=release.number) < release.number:
+            raise Refused(
+                f"{migration.name} is of the partial release {release.number}, which {site.name} has not got: "
+                f"run {rosterctl('deploy')} or {rosterctl('rollback')} first"
+            )
 
 
 def _may_restore_snapshot(history: History) -> bool:

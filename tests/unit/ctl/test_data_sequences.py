@@ -11,7 +11,7 @@ from tests.simulation.releases.sequences import violation
 from tests.simulation.releases.world import ANONYMOUS_VOLUME, Accident, Source, World, own_volumes
 
 
-@pytest.mark.parametrize("seed", [4, 5, 11, 17])
+@pytest.mark.parametrize("seed", [4, 5, 11, 17, 101])
 def test_a_sequence_of_commands_and_accidents_keeps_each_write(seed):
     """These have failing rollbacks after an upgrade, a harmful migration, a shared network, and an external volume."""
     if broken := violation(seed, DataSequence):
