@@ -112,7 +112,8 @@ class _Restore(Change):
         time = datetime.fromtimestamp(copy.taken_at, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
         loss = (
             f"snapshot {copy.number} of {copy.site} is {age} old ({time}): "
-            f"all later writes to {', '.join(copy.sources)} on {self._host.name} are taken back, and set aside"
+            f"all later writes to {', '.join(copy.sources)} on {self._host.name} are taken back, "
+            "and set aside as a new snapshot"
         )
         changes = [loss]
         if plan.stopped:

@@ -21,7 +21,7 @@ from rosterd_ctl.project import guesses, units
 from rosterd_ctl.project.model import APP, External, Kind, Project, Service, Storage
 from rosterd_ctl.remote.running import CONFIG_HASH, Container, HostState
 from rosterd_ctl.remote.serving import Serving
-from rosterd_ctl.state.drift import drift
+from rosterd_ctl.state.drift import describe_restored, drift
 from rosterd_ctl.state.endpoints import Neighbours
 from rosterd_ctl.state.history import History
 
@@ -546,7 +546,10 @@ class Planner:
 
     def _notes(self, created: Sequence[Service], /) -> Iterator[str]:
         """Yield what the user should know, and need not agree to."""
-        yield from drift(self._hosts, self._history)
+        advised_rollbacks = {describe_restored(service.name, self._hosts, self._history) for service in created}
+        for note in drift(self._hosts, self._history):
+            if not (self._request.is_rollback and note in advised_rollbacks):
+                yield note
         for name, guess in guesses.doubts(self._project):
             if not self._is_current(self._services[name]):
                 yield f"{name} {guess}"

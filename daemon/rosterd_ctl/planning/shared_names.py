@@ -50,8 +50,8 @@ class Clash:
     def __str__(self) -> str:
         other = f"{self.other}, which is down," if self.is_other_down else self.other
         return (
-            f"{self.service}: {other} has the name {self.name} too, so on {self.network}, {self.user} can reach "
-            f"the wrong project: {_REMEDY.format(service=self.service)}"
+            f"{self.service}: {other} has the name {self.name} too, on {self.network}. "
+            f"So {self.user} can reach the wrong project's {self.name}: {_REMEDY.format(service=self.service)}"
         )
 
 
