@@ -167,7 +167,7 @@ def test_every_page_is_linked_but_the_pointers() -> None:
 
 
 def test_index_lists_each_page_of_the_manual() -> None:
-    assert not set(TREE.glob("docs/*/*.md")) - pointers() - targets(docs("README.md"))
+    assert not set(TREE.glob("docs/*/*.md")) - targets(docs("README.md"))
 
 
 def test_each_page_of_the_manual_is_shipped() -> None:
@@ -179,18 +179,17 @@ def test_each_page_of_the_manual_is_shipped() -> None:
     assert not set(TREE.glob("docs/**/*.md")) - shipped
 
 
-def test_pages_that_code_and_messages_name_exist() -> None:
-    """Only two files name a pointer: users edit them, so a changed comment would make dpkg ask."""
+def test_code_messages_and_shipped_files_name_only_current_pages() -> None:
     files = (path for folder in (*SHIPPED, "demo", "testbed", "tools") for path in (TREE / folder).rglob("*"))
     found = {
         (path.name, mention)
         for path in files
-        if path.is_file() and path.suffix not in {".md", ".pyc", ".whl"} and path.parent.suffix != ".egg-info"
+        if path.is_file() and path.suffix not in {".pyc", ".whl"} and path.parent.suffix != ".egg-info"
         for mention in mentions(path.read_text("utf-8", "replace"))
     }
     assert ("rules.yml", Mention(TREE / "docs/guide/troubleshooting.md", "the-agent-is-lost")) in found
     assert not {(name, mention) for name, mention in found if not mention.exists()}
-    assert {name for name, mention in found if mention.page in pointers()} == {"haproxy.cfg.j2", "keepalived.conf"}
+    assert not {(name, mention) for name, mention in found if mention.page in pointers()}
 
 
 def make_targets() -> frozenset[str]:
