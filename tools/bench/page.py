@@ -167,7 +167,7 @@ def markdown(report: Report) -> str:
 
 
 def _comparison(report: Report, rows: Sequence[tuple[str, str, str]]) -> list[str]:
-    """Return a table with a column for each contender. The best value of a row is bold, if the values differ."""
+    """Return a table with a column for each contender. The best value of a row is bold, unless all look alike."""
     values = [
         {name: value for name in _COLUMNS if (value := Cell(scenario, figure, name).of(report)) is not None}
         for _, scenario, figure in rows
@@ -175,11 +175,9 @@ def _comparison(report: Report, rows: Sequence[tuple[str, str, str]]) -> list[st
     names = [name for name in _COLUMNS if any(name in row for row in values)]
     lines = []
     for (words, _, figure), row in zip(rows, values, strict=True):
-        best = min(row.values()) if len(set(row.values())) > 1 else None
-        cells = {
-            name: f"**{shown(figure, value)}**" if value == best else shown(figure, value)
-            for name, value in row.items()
-        }
+        texts = {name: shown(figure, value) for name, value in row.items()}
+        best = shown(figure, min(row.values())) if len(set(texts.values())) > 1 else None
+        cells = {name: f"**{text}**" if text == best else text for name, text in texts.items()}
         lines.append([words, *(cells.get(name, "") for name in names)])
     return _table(["", *(_COLUMNS[name] for name in names)], lines)
 
@@ -188,8 +186,9 @@ def _throughput(report: Report) -> list[str]:
     """Return a table of rates, each with the proxy's CPU time for one request or handshake."""
 
     def rate(scenario: str, proxy: str) -> str:
-        rps, cpu_us = (Cell(scenario, f"{proxy}_{unit}").of(report) for unit in ("rps", "cpu_us"))
-        return f"{rps:,} ({cpu_us:,.0f} µs)" if rps else ""
+        figures = f"{proxy}_rps", f"{proxy}_cpu_us"
+        rps, cpu_time = (shown(figure, Cell(scenario, figure).of(report)) for figure in figures)
+        return f"{rps} ({cpu_time})" if rps else ""
 
     rows = [
         [

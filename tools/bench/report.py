@@ -7,12 +7,13 @@ The JSON is `{scenario: {contender: {figure: value}}}`. A contender that was not
 from __future__ import annotations
 
 import json
+from decimal import Decimal
 from typing import TYPE_CHECKING, NamedTuple
 
 from rich.box import SIMPLE
 from rich.table import Table
 
-from tools.bench.figures import NOT_MEASURED, Figure, Figures, ratio, rounded
+from tools.bench.figures import NOT_MEASURED, Figure, Figures, ratio
 from tools.bench.machine import ABOUT
 
 if TYPE_CHECKING:
@@ -23,8 +24,8 @@ if TYPE_CHECKING:
 Report = dict[str, dict[str, Figures]]
 
 OURS = "rosterd"
-_UNITS = {"_mb": " MB", "_mib": " MiB", "_percent": " %", "_ms_": " ms", "_us": " µs"}
-_LONG_S = 10
+_UNITS = {"_mb": " MB", "_mib": " MiB", "_percent": " %", "_ms_": " ms", "_us": " µs", "_rps": ""}
+"""Parts of names that mark a measurement, which may be stored as a whole number, and the unit to show."""
 _MAIN = ("p50_s", "p99_s")
 """Figures for which the tables have a comparison with rosterd."""
 
@@ -88,24 +89,39 @@ def row_name(figure: str) -> str:
 
 
 def shown(name: str, figure: Figure | None) -> str:
-    """Return a readable value: seconds as milliseconds, and whole numbers with commas."""
+    """Return a figure as text, with its unit. A measurement has two significant digits, and a count is exact."""
     if figure is None:
         return ""
     if isinstance(figure, bool):
         return "yes" if figure else "no"
     if isinstance(figure, str):
         return figure
-    if name.endswith("_s") and figure >= _LONG_S:
-        return f"{figure:,.1f} s"
     if name.endswith("_s"):
-        return f"{rounded(figure * 1000):,.5g} ms"
-    number = f"{figure:,.5g}" if isinstance(figure, float) else f"{figure:,}"
-    return number + next((unit for ending, unit in _UNITS.items() if ending in name), "")
+        return _duration(figure)
+    for part, unit in _UNITS.items():
+        if part in name:
+            return _two_digits(figure) + unit
+    is_count = isinstance(figure, int)
+    return f"{figure:,}" if is_count else _two_digits(figure)
+
+
+def _duration(seconds: float) -> str:
+    """Return a time in seconds, or in milliseconds if it is below a second after rounding."""
+    if float(f"{seconds:.2g}") >= 1:
+        return f"{_two_digits(seconds)} s"
+    return f"{_two_digits(seconds * 1000)} ms"
+
+
+def _two_digits(value: float) -> str:
+    """Return a number with two significant digits and no exponent: `0.30`, `4.4` or `12,000`."""
+    if value == 0:
+        return "0"
+    return f"{Decimal(f'{value:.1e}'):,f}"
 
 
 def compared(ours: float, theirs: Figure | None) -> str:
     """Return how many times larger the second figure is, as text."""
-    return f"{ratio(ours, theirs):.2g} x" if isinstance(theirs, float) else ""
+    return f"{_two_digits(ratio(ours, theirs))} x" if isinstance(theirs, float) else ""
 
 
 def print_report(console: Console, report: Mapping[str, Mapping[str, Figures]]) -> None:

@@ -175,9 +175,9 @@ class TestReport:
     def test_table_has_a_row_for_each_figure(self) -> None:
         """There is a column for each contender, and a row with the ratio to rosterd."""
         assert list(rows_of(measured_in(self.results["join_5"]))) == [
-            ["p50", "100 ms", "1,100 ms"],
+            ["p50", "100 ms", "1.1 s"],
             ["failed", "0", "2"],
-            ["p50 / rosterd", "1 x", "11 x"],
+            ["p50 / rosterd", "1.0 x", "11 x"],
         ]
 
     def test_reasons_for_missing_results_are_listed(self) -> None:
@@ -191,15 +191,23 @@ class TestReport:
     @pytest.mark.parametrize(
         ("name", "figure", "text"),
         [
-            ("p50_s", 0.0012345, "1.234 ms"),
+            ("p50_s", 0.0012345, "1.2 ms"),
+            ("p50_s", 0.2467, "250 ms"),
+            ("p50_s", 0.9996, "1.0 s"),
+            ("p50_s", 4.426, "4.4 s"),
+            ("p50_s", 123.4, "120 s"),
+            ("p50_s", 0.0, "0 ms"),
             ("pid_unchanged", True, "yes"),
-            ("requests", 180_000, "180,000"),
-            ("rss_mb", 61.25, "61.25 MB"),
-            ("cpu_ms_per_event", 3.0, "3 ms"),
+            ("requests", 180_123, "180,123"),
+            ("few_pss_mib", 177, "180 MiB"),
+            ("shipped_rps", 12_071, "12,000"),
+            ("idle_wakeups", 0.304, "0.30"),
+            ("rss_mb", 61.25, "61 MB"),
+            ("cpu_ms_per_event", 3.0, "3.0 ms"),
         ],
     )
     def test_values_in_tables_have_readable_units(self, name: str, figure: float, text: str) -> None:
-        """JSON has seconds and plain numbers."""
+        """A measurement has two significant digits, also if it is a whole number. A count is exact."""
         assert shown(name, figure) == text
 
 

@@ -42,6 +42,12 @@ def test_page_of_a_partial_run_has_only_what_was_measured():
     assert rows == [["60 ms", "**10 ms** |"]]
 
 
+def test_values_that_look_alike_are_equally_bold():
+    site = {"rosterd": {"p50_s": 0.351}, "nginx": {"p50_s": 0.354}}
+    assert "| 350 ms | 350 ms |" in markdown(ABOUT | {"site": site})
+    assert "| **350 ms** | **350 ms** | 490 ms |" in markdown(ABOUT | {"site": site | {"envoy": {"p50_s": 0.49}}})
+
+
 def test_goals_of_a_partial_run_are_met_missed_or_not_measured():
     slowed = {"rosterd": {"join_p50_s": 0.06, "join_p99_s": 0.2, "join_added_twice": 1}}
     peers = {"nginx": {"join_p50_s": 0.3}, "envoy": {"join_p50_s": 0.2, "join_p99_s": 0.5}}
