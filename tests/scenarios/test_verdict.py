@@ -79,6 +79,27 @@ def test_each_route_is_judged_by_the_old_version(cluster, rules):
         assert "3 unanswered (GET /slow)" in run.messages
 
 
+def test_users_may_be_sent_to_the_login_but_not_to_an_installer(cluster):
+    """No stranger has come, so the balancer has to find the login itself."""
+    with_login = {"stranger GET /(bills|stats|history).*": "http://shop/login?next=x"}
+    [balancer], site = cluster(replicas=1, statuses=with_login)
+
+    def browse():
+        return {ask(balancer, f"GET {path}", Cookie="s=1").status for path in ("/bills", "/stats", "/history/4711")}
+
+    assert browse() == {200}
+    run = Run(site, "bad", {"GET /(bills|stats)": "/create?id=1", "GET /hist.*": "http://shop/create"}, WATCH)
+    run.until("gets all requests")
+    browse()
+    assert run.finish() == 1, run.messages
+    assert "3 of 3 pages of clients with a login lead to /create" in run.messages
+
+    run = Run(site, "2", {"GET /(bills|stats|history).*": "/login?next=y"}, ["--watch=8"]).until("gets all requests")
+    assert browse() == {302}
+    assert run.finish() == 0, run.messages
+    assert "warning: 3 of 3 pages of clients with a login lead to /login" in run.messages
+
+
 def test_watch_begins_again_when_a_restart_has_erased_its_evidence(cluster):
     [balancer], site = cluster(replicas=1)
     run = Run(site, "2", options=[]).until("gets all requests").until("watching for up to")

@@ -2,8 +2,8 @@
 
 Each answer has the headers `x-version` and `x-backend-ip`, and the head of the request as its body. `statuses` maps
 patterns of `METHOD PATH` to a status; 0 closes the connection. Health checks are `CHECK PATH`. The default is 200.
-A pattern may also be that of `host NAME`. In the place of a status may stand `hang`, a page that begins with `<`, or
-the target of a redirect.
+A pattern may also be that of `host NAME`, or of `stranger METHOD PATH` for a request without a cookie. In the place of
+a status may stand `hang`, a page that begins with `<`, or the target of a redirect.
 """
 
 from __future__ import annotations
@@ -65,6 +65,8 @@ class _Version:
             request = f"{'CHECK' if b'rosterd-health-check' in head else method} {path}"
             self._seen += [] if request.startswith("CHECK") else [request]
             asked = request, *(f"host {name}" for name in re.findall(r"(?i)\nhost: (\S+)", head.decode()))
+            if b"\ncookie:" not in head.lower():
+                asked = *asked, f"stranger {request}"
             played = (
                 each for pattern, each in self._statuses.items() if any(re.fullmatch(pattern, one) for one in asked)
             )

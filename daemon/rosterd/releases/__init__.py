@@ -7,7 +7,7 @@ apart, since they answer different questions:
 - `comparison`: are some servers worse than the others that serve beside them? `split` makes that fair, and `canary`
   acts on it.
 - `verdict`: is the version that has taken over worse than the one before? `evidence` counts for it, by `routes`.
-  Its rules yield `findings`. It shares the test of `error_rates` with `comparison`.
+  Its rules, and that of `redirects`, yield `findings`. It shares the test of `error_rates` with `comparison`.
 - `rehearsal`: does a new version serve a page and its files, before it gets a visitor?
 
 `deploy` is the state machine of a site's deploy. It reads `containers`, and each balancer's `standing` by the

@@ -221,6 +221,7 @@ def _texts_of(notes: Notes) -> dict[str, str]:
         "unsettled": notes.unsettled,
         "stalled": notes.stalled,
         "closed": notes.closed,
+        "redirected": notes.redirected,
         "slower": notes.slower,
         **{outcome.value: notes.examples.get(outcome, "") for outcome in Outcome},
     }
@@ -237,6 +238,7 @@ def _notes_in(texts: Mapping[str, str]) -> Notes:
         unsettled=text("unsettled"),
         stalled=text("stalled"),
         closed=text("closed"),
+        redirected=text("redirected"),
         slower=text("slower"),
         examples={outcome: text(outcome) for outcome in Outcome if text(outcome)},
     )

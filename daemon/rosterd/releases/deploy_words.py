@@ -64,6 +64,8 @@ def kept(verdict: Verdict, pages: Sequence[str], counts: Sequence[str]) -> Itera
         yield from counts
     if closed := verdict.notes.closed:
         yield f"warning: the new version refuses {closed}"
+    if redirected := verdict.notes.redirected:
+        yield f"warning: {redirected}. If that is the login, the new version has logged them out"
     if slower := verdict.notes.slower:
         yield f"warning: the new version is several times slower at {slower}"
 

@@ -94,6 +94,27 @@ class History:
 
 
 @dataclass(slots=True)
+class PageResponses:
+    """What one kind of client has got from one version for one page. `redirects` judges it."""
+
+    delivered: int = 0
+    denied: int = 0
+    targets: Counter[str] = field(default_factory=Counter)
+
+    def add(self, status: int, target: str, number: int = 1) -> None:
+        if target:
+            self.targets[target] += number
+        elif status in (200, 304):
+            self.delivered += number
+        elif status in (401, 403):
+            self.denied += number
+
+    @property
+    def total(self) -> int:
+        return self.delivered + self.denied + self.targets.total()
+
+
+@dataclass(slots=True)
 class Answers:
     """Those of one version on one route. `times` counts the served ones by the seconds within which they came."""
 
@@ -102,8 +123,12 @@ class Answers:
     refused: int = 0
     mistakes: int = 0
     times: Counter[float] = field(default_factory=Counter)
+    to_users: PageResponses = field(default_factory=PageResponses)
+    to_strangers: PageResponses = field(default_factory=PageResponses)
 
     def add(self, answer: Answered, number: int) -> None:
+        responses = self.to_users if answer.has_login else self.to_strangers
+        responses.add(answer.status, answer.target, number)
         if answer.route.is_served_by(answer.status):
             self.served += number
             self.times[answer.within_s] += number
@@ -183,6 +208,10 @@ class Evidence:
             event = event_in(key)
             if isinstance(event, Answered) and event.server in old:
                 self._record(event.route).old.add(event, number)
+
+    def note_stranger(self, path: str, status: int, target: str) -> None:
+        """Add what the old version has given the balancer itself, which has no login."""
+        self._record(Route("GET", path)).old.to_strangers.add(status, target)
 
     def note_new(self, sample: Sample, counts: Mapping[str, int], new: Container[int], now: float) -> None:
         """Add one reading: the `sample` of the servers with the ids `new`, and what the keys of the table gained."""

@@ -38,6 +38,8 @@ class Notes:
     """A path that gets no response, and should be rehearsed."""
     closed: str = ""
     """Routes that the new version refuses."""
+    redirected: str = ""
+    """Pages of clients with a login that it leads elsewhere."""
     slower: str = ""
     """A route at which it is several times slower."""
     examples: Mapping[Outcome, str] = field(default_factory=dict)
@@ -50,6 +52,7 @@ class Notes:
             unsettled=self.unsettled or other.unsettled,
             stalled=self.stalled or other.stalled,
             closed=self.closed or other.closed,
+            redirected=self.redirected or other.redirected,
             slower=self.slower or other.slower,
             examples={**other.examples, **self.examples},
         )

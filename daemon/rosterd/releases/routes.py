@@ -6,8 +6,8 @@ The keys of its tables are:
     SERVICE/retried/ID/STATUS                           the server with this id has failed a read, which falls back
     SERVICE/answered/ID/STATUS/PACE/ID/STATUS/ROUTE     a response; then the attempt that failed before it, or 0/0
 
-ROUTE is METHOD:WEBSOCKET:CREDENTIALS:PATH, with `*` for each id in the path. PACE is the number of digits in the square
-of the milliseconds: a logarithm that HAProxy can compute.
+ROUTE is METHOD:WEBSOCKET:CREDENTIALS:PATH, with `*` for each id in the path. A read's redirect adds `^` and its target.
+PACE is the number of digits in the square of the milliseconds: a logarithm that HAProxy can compute.
 """
 
 from __future__ import annotations
@@ -27,6 +27,9 @@ WEBSOCKET: Final = "WebSocket"
 ID: Final = re.compile(r"/([0-9]+|([A-Za-z_-]*[0-9]){3}[\w-]*)(?=[/.]|$)")
 """The template has the same expression."""
 
+MAX_TARGET: Final = 60
+
+_ODD: Final = re.compile(r"[^!-<>-Z_-~]")
 _ASSET: Final = re.compile(r"\.(m?js|css|map|wasm|png|jpe?g|gif|svg|ico|webp|avif|woff2?|[ot]tf|eot)$", re.IGNORECASE)
 _FILE: Final = re.compile(r"\.(?!(html?|php|aspx?|jsp)$)[a-z0-9]{2,5}$", re.IGNORECASE)
 _HASH: Final = re.compile(
@@ -56,6 +59,13 @@ def is_hashed_file(path: str) -> bool:
 
 def without_hash(path: str) -> str:
     return _HASH.sub("", path)
+
+
+def target_of(location: str, host: str) -> str:
+    """Return where a redirect leads, as the template writes it: without its query, or the origin of its own host."""
+    target = re.split("[?#]", location)[0]
+    target = re.sub(rf"^[^/]*//{re.escape(host)}(?=/|$)", "", target)
+    return _ODD.sub("_", ID.sub("/*", target))[:MAX_TARGET] or "/"
 
 
 class Route(NamedTuple):
@@ -98,6 +108,10 @@ class Answered(NamedTuple):
     status: int
     within_s: float
     after: Retried | None
+    has_login: bool = False
+    """The request had a cookie or a password."""
+    target: str = ""
+    """Where a read was redirected to."""
 
 
 def event_in(key: str) -> Sent | Retried | Answered | None:
@@ -108,20 +122,27 @@ def event_in(key: str) -> Sent | Retried | Answered | None:
             return Sent(_route_in(rest))
         if kind == "retried":
             return Retried(*map(int, rest.split("/")))
-        *numbers, route = rest.split("/", 5)
+        *numbers, request = rest.split("/", 5)
+        route, is_redirect, target = request.partition("^")
         server, status, pace, first_server, first_status = map(int, numbers)
         after = Retried(first_server, first_status) if first_status else None
-        return Answered(_route_in(route), server, status, 10 ** (pace / 2) / 1000, after)
+        within_s = 10 ** (pace / 2) / 1000
+        target = (target or "/") if is_redirect else ""
+        return Answered(_route_in(route), server, status, within_s, after, _has_credentials(route), target)
     except ValueError:
         return None
 
 
 def _route_in(text: str) -> Route:
-    method, is_websocket, credentials, path = text.split(":", 3)
+    method, is_websocket, _, path = text.split(":", 3)
     if not path.startswith("/"):
         raise ValueError(f"{path!r} is no path")
     if is_websocket == "1":
         method = WEBSOCKET
     if method in ("GET", "HEAD"):
         return Route("GET", path)
-    return Route(method, path, "1" in credentials)
+    return Route(method, path, _has_credentials(text))
+
+
+def _has_credentials(route: str) -> bool:
+    return "1" in route.split(":", 3)[2]

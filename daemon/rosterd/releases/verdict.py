@@ -27,6 +27,7 @@ from rosterd.releases.error_rates import (
 )
 from rosterd.releases.evidence import OWN_MISTAKES, Answers, Evidence, Record
 from rosterd.releases.findings import Notes, Outcome, Worse
+from rosterd.releases.redirects import judge_redirects
 from rosterd.releases.routes import WEBSOCKET, Route, is_error, is_hashed_file, status_in_words
 from rosterd.releases.switch import Switch
 
@@ -139,6 +140,7 @@ def _findings(evidence: Evidence, troubles: _Troubles, switch: Switch, now: floa
     yield from _failing(troubles.unwanted)
     yield from _refused_writes(wrongly_closed)
     yield from _gone(wrongly_closed, evidence.routes)
+    yield from judge_redirects(evidence.routes, switch)
     if not switch.is_rollback:
         yield from _hanging(troubles.unanswered, evidence.routes, switch)
     yield from _refused_without_routes(evidence, switch, now)

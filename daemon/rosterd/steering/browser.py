@@ -19,7 +19,7 @@ from aiohttp.client import URL  # type: ignore[attr-defined]
 from rosterd.model import Server
 from rosterd.proxy.own_check import status_of, tls_context
 from rosterd.releases.rehearsal import ATTEMPTS, PageFiles, Visit, prefix_of
-from rosterd.releases.routes import LOOP, NO_RESPONSE, is_served
+from rosterd.releases.routes import LOOP, NO_RESPONSE, is_served, target_of
 from rosterd.releases.verdict import HANG_S
 from rosterd.settings import ServiceSettings
 
@@ -63,6 +63,14 @@ class Browser:
         responses = await asyncio.gather(*(self._load(each, "*/*") for each in files))
         missing = {file.raw_path: got.status for file, got in zip(files, responses, strict=True) if _is_no_file(got)}
         return Visit(page.status, len(files) - len(missing), missing)
+
+    async def first_response(self, address: str) -> tuple[int, str]:
+        """Return the status of a page, and the target of its redirect, which is not followed."""
+        url = URL(address, encoded=True)
+        response = await self._get(url, _PAGE)
+        if not response.location:
+            return response.status, ""
+        return response.status, target_of(self._restored(url, response.location), url.raw_authority)
 
     def _files_of(self, url: URL, html: str) -> list[URL]:
         found = PageFiles()

@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from rosterd.model import Server
 from rosterd.proxy.own_check import status_of
 from rosterd.releases.deploy_query import asked_to_try, try_answer
+from rosterd.releases.redirects import pages_to_ask
 from rosterd.releases.rehearsal import (
     ATTEMPTS,
     FRONT_PAGE,
@@ -33,7 +34,13 @@ from rosterd.settings import ServiceSettings
 from rosterd.steering.deploy_watch import DeployWatch
 from rosterd.steering.deploys import Deploys
 
+if TYPE_CHECKING:
+    from rosterd.steering.browser import Browser
+
 MAX_WITHIN_S: Final = 30.0
+STRANGER_WITHIN_S: Final = 2.0
+HISTORY_POLLS: Final = 20
+HISTORY_POLL_S: Final = 0.05
 QUICK_S: Final = 0.2
 MAX_KEPT: Final = 100
 
@@ -84,6 +91,8 @@ class TrialRequests:
         pages = [(nearest, path)]
         if path == FRONT_PAGE and watch.switch.is_watched:
             pages = [(service, self._front_page(service)) for service in services]
+            if subject is not Subject.OLD_AGAIN:
+                await asyncio.gather(*(self._ask_old_as_stranger(watch, service) for service in services))
         if subject is not Subject.NEW:
             rehearse = self._rehearse_old
         elif _is_single_request(watch, path):
@@ -117,9 +126,10 @@ class TrialRequests:
         """An application that redirects all plain HTTP would otherwise show nothing of itself."""
         return "https" if self._report().tls.is_on else "http"
 
-    async def _visit(
-        self, watch: DeployWatch, service: ServiceSettings, server: Server, path: str, within_s: float = HANG_S
-    ) -> Visit:
+    def _browser(
+        self, watch: DeployWatch, service: ServiceSettings, server: Server, within_s: float
+    ) -> tuple[Browser, str]:
+        """Return a browser without cookies for one server, and the origin of its site."""
         from rosterd.steering.browser import Browser  # noqa: PLC0415  aiohttp would delay the daemon's start
 
         report, routed = self._report(), self._routed(service)
@@ -130,9 +140,33 @@ class TrialRequests:
             return any(owner == routed.name for _, owner in router.matching(host, path)[:1])
 
         own = watch.names.get((service.name, server.name)) or names or [service.check.host or "localhost"]
-        browser = Browser(server, routed, names, is_routed, within_s)
-        visit = await browser.visit(f"{self._scheme}://{own[0]}{path}")
+        return Browser(server, routed, names, is_routed, within_s), f"{self._scheme}://{own[0]}"
+
+    async def _visit(
+        self, watch: DeployWatch, service: ServiceSettings, server: Server, path: str, within_s: float = HANG_S
+    ) -> Visit:
+        browser, origin = self._browser(watch, service, server, within_s)
+        visit = await browser.visit(f"{origin}{path}")
         return replace(visit, slowest_s=browser.slowest_s)
+
+    async def _ask_old_as_stranger(self, watch: DeployWatch, service: ServiceSettings) -> None:
+        """Learn where the old version has its login, while it still runs. A quiet site's history may not show it."""
+        server = next(self._servers(watch, service, Side.OLD), None)
+        if server is None:
+            return
+        for _ in range(HISTORY_POLLS):  # it is read from HAProxy when a deploy begins
+            if service.name in watch.evidence:
+                break
+            await asyncio.sleep(HISTORY_POLL_S)
+        else:
+            return
+        evidence = watch.evidence[service.name]
+
+        async def ask(path: str) -> None:
+            browser, origin = self._browser(watch, service, server, STRANGER_WITHIN_S)
+            evidence.note_stranger(path, *await browser.first_response(f"{origin}{path}"))
+
+        await asyncio.gather(*map(ask, pages_to_ask(evidence.routes)))
 
     async def _rehearse_old(self, watch: DeployWatch, service: ServiceSettings, path: str) -> Tried:
         before = watch.old_visits.get((service.name, path))
