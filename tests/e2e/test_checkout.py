@@ -9,6 +9,7 @@ import pytest
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Checkout, Selection
+from rosterd_ctl.project.extension import misplaced_keys
 from rosterd_ctl.project.model import External, Storage
 from rosterd_ctl.project.sources import Sources
 from testbed.containers.lab import needs_lab
@@ -33,6 +34,21 @@ def project(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("compose.yaml").write_text(PROJECT)
     Path(".env").write_text("KEY='a$b'\n")
+
+
+@pytest.mark.parametrize(("listed", "active"), [("[]", []), ("[web, idle, extra, typo]", ["web", "typo"])])
+def test_data_list_may_have_services_that_do_not_run(listed, active):
+    idle = "  idle: {image: app, scale: 0}\n  extra: {image: app, profiles: [extra]}\n"
+    Path("compose.yaml").write_text(PROJECT.replace("[ssh://web1]", f"[ssh://web1], data: {listed}") + idle)
+    _, config, _ = Checkout(Selection()).read()
+    assert config["x-rosterd"]["data"] == active
+
+
+def test_keys_below_deploy_are_found():
+    deploy = "    deploy: {labels: [rosterd.hosts=shop], x-rosterd: {kind: app}}\n"
+    Path("compose.yaml").write_text(PROJECT + deploy)
+    _, _, written = Checkout(Selection()).read()
+    assert len(list(misplaced_keys(written))) == 2
 
 
 def test_named_file_is_read_without_its_override():

@@ -16,6 +16,7 @@ from rosterd_ctl.planning.moves import ignoring_local_content, plan_moves
 from rosterd_ctl.planning.name_variable import Reading, was_released_as, with_recorded_places
 from rosterd_ctl.planning.plan import Planner, Request
 from rosterd_ctl.project.checkout import NAME_VARIABLE, Checkout
+from rosterd_ctl.project.extension import misplaced_keys
 from rosterd_ctl.project.model import Project
 from rosterd_ctl.project.sources import Sources
 from rosterd_ctl.remote import local_images
@@ -55,6 +56,7 @@ def deploy(
     project = resolve_project(artifacts, seen, built, sources, checkout.folder)
     doubts = _doubts(checkout, seen.history)
     request = Request(project, targets.hosts, named, runs_migrations=not skips_migrations, doubts=doubts)
+    request = replace(request, listed_data=targets.data, warnings=list(misplaced_keys(reading.written)))
     # Each of these takes a further run of Compose, so it is read only if the plan needs it.
     if any(container.service not in config["services"] for container in seen.containers):
         request = replace(request, inactive=checkout.inactive_services())

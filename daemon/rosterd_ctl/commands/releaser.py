@@ -20,12 +20,13 @@ from rosterd_ctl.commands import data_risks
 from rosterd_ctl.commands.change import Change, Question
 from rosterd_ctl.commands.external import record_external
 from rosterd_ctl.commands.session import Session
-from rosterd_ctl.console import print_message, print_table
+from rosterd_ctl.console import confirm, print_message, print_table
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.planning import shared_names
 from rosterd_ctl.planning.moves import copies_of, describe_moves, hosts_after, ledger_after
 from rosterd_ctl.planning.plan import Action, Plan, Request, make_plan
 from rosterd_ctl.planning.questions import may_take_data
+from rosterd_ctl.project.kinds import has_route
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.running import HostState
@@ -85,6 +86,7 @@ class Releaser(Change):
         """Print the plan, and carry it out. Raises CtlError unless the requested project runs in the end."""
         self._print_plan()
         if self._plan.is_empty:
+            confirm(self._plan.half_release, yes=self._session.options.yes or self._session.options.is_dry_run)
             record_external(self._session, self._request.external)
             self._confirm_running()
             return
@@ -105,7 +107,7 @@ class Releaser(Change):
     # --- the steps of the session ----------------------------------------------------------------------------------
 
     def question(self) -> Question:
-        changes, doubts = list(self._plan.questions), list(self._request.doubts)
+        changes, doubts = list(self._plan.questions), [*self._plan.doubts, *self._request.doubts]
         doubts += data_risks.ending_wals(self._session, self._plan)
         if not self._request.is_restart:  # it takes no snapshot
             evicted = data_risks.evicted_snapshots(self._session, self._plan)
@@ -203,8 +205,8 @@ class Releaser(Change):
         """Return whether a fault from before this run must not fail it."""
         request, name = self._request, fault.service
         is_left_alone = name in request.inactive or (bool(request.named) and name not in request.named)
-        is_site = self._plan.result.services[name].kind is Kind.SITE
-        return is_left_alone or is_site or fault.is_only_unhealthy
+        is_routed = has_route(self._plan.result.services[name].labels)
+        return is_left_alone or is_routed or fault.is_only_unhealthy
 
     # --- an empty plan ---------------------------------------------------------------------------------------------
 

@@ -31,5 +31,6 @@ def roll_back(session: Session, requested: int | None, *, allows_new_data: bool)
     target = rollback_target(seen.history, requested, recovered=session.recovered, hosts=seen.states)
     release = target.release
     print_message(f"returning to release {release.number}, of {release.time} by {release.person}")
-    request = Request(target.project, session.chosen.targets.hosts, is_rollback=True, runs_migrations=False)
+    targets = session.chosen.targets
+    request = Request(target.project, targets.hosts, is_rollback=True, runs_migrations=False, listed_data=targets.data)
     release_version(session, request, release.commit, allows_new_data=allows_new_data, rollback_to=release.number)

@@ -13,10 +13,13 @@ from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import docker_on, rosterctl
 from rosterd_ctl.planning import reachability, snapshot_checks
 from rosterd_ctl.planning.definitions import Definitions
+from rosterd_ctl.planning.questions import lost_protections
+from rosterd_ctl.project.kinds import has_route
 from rosterd_ctl.project.model import Document, Kind, Mount, Port, Project, Service, Storage
 from rosterd_ctl.remote.running import PROJECT, Container, HostState
 from rosterd_node.registrar import admission, findings
 from rosterd_node.registrar.labels import PREFIX
+from rosterd_node.tag_names import protection_in_label
 from rosterd_node.tags import switch
 
 _RUN_BY_COMPOSE: Final = ("pre_start", "post_start", "pre_stop", "models", "provider", "use_api_socket")
@@ -71,6 +74,27 @@ def lost_variables(service: Service, hosts: Collection[HostState], released: Ser
             f"the variable {name} is not set, and would lose its value: set it, name its file with --env-file, "
             "or remove it from `environment`"
         )
+
+
+def unapplied_protections(service: Service, hosts: Collection[HostState]) -> Iterator[str]:
+    """Yield an obstacle if the file closes the route of a data service further than its container has it."""
+    for host in hosts:
+        for container in host.present(service.name):
+            if has_route(container.labels) and _is_stricter(service, container):
+                yield (
+                    f"{service.name}: its labels now admit fewer clients, but it is data, and would stay as open as "
+                    f"it is: run {rosterctl('deploy', service.name)} first"
+                )
+
+
+def _is_stricter(service: Service, container: Container) -> bool:
+    """Return whether a service's labels may keep out a client that its container admits."""
+    if not has_route(service.labels) or any(lost_protections(before=service.labels, after=container.labels)):
+        return True
+    for label in service.labels.keys() - container.labels.keys():
+        if label.startswith(PREFIX) and protection_in_label(label.removeprefix(PREFIX), service.labels[label]):
+            return True
+    return False
 
 
 def missing_data(mounts: Iterable[Mount], host: HostState) -> Iterator[str]:

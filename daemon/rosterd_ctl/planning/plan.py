@@ -10,7 +10,7 @@ from graphlib import TopologicalSorter
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import rosterctl
-from rosterd_ctl.planning import checks, notes, questions, shared_names
+from rosterd_ctl.planning import checks, notes, questions, role_advice, roles, shared_names
 from rosterd_ctl.planning.carry_over import carry_over, predates_details
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.image_changes import format_changes, image_changes
@@ -104,10 +104,20 @@ class Request:
     """What the file calls external, although `project` may lack it since no service uses it."""
     neighbours: Mapping[str, Neighbours] = field(default_factory=dict)
     """What else is on the project's networks, by host."""
+    listed_data: Collection[str] = ()
+    """The file's `x-rosterd.data`. It also protects what `project` does not have from the file, as in a rollback."""
+    warnings: Sequence[str] = ()
+    """About the Compose file."""
 
     @property
     def external(self) -> External:
         return self.project.external | self.unused_external
+
+    @property
+    def declared_data(self) -> set[str]:
+        """The services that the Compose file lists as data. The project of a rollback does not speak for the file."""
+        from_file = [] if self.is_rollback else self.project.services_of_kind(Kind.DATA)
+        return {*self.listed_data, *(service.name for service in from_file if service.follows_list)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,10 +138,16 @@ class Plan:
     returned_migrations: Sequence[str] = ()
     """Those that a rollback makes what they were in its target, without running them."""
     warnings: Sequence[str] = ()
+    doubts: Sequence[str] = ()
+    """These are a question only at a terminal."""
+    half_release: Sequence[str] = ()
+    """The first of the `questions`. They are asked even if there is nothing else to do."""
+    new_data: Sequence[str] = ()
+    """The sites and workers that become data. The history has to record that, even if no container changes."""
 
     @property
     def is_empty(self) -> bool:
-        return not self.steps and not self.removed and not self.returned_migrations
+        return not self.steps and not self.removed and not self.returned_migrations and not self.new_data
 
     @property
     def all_steps(self) -> list[Step]:
@@ -177,48 +193,13 @@ def make_plan(request: Request, hosts: Sequence[HostState], history: History) ->
     return Planner(request, hosts, history).plan()
 
 
-def _project_to_deploy(project: Project, history: History) -> Project:
-    """Return the project with its apps as workers. What the history knows as data stays data."""
-    known_data = []
-    for name in project.services:
-        newest = history.project_with(name)
-        if newest and newest.services[name].kind is Kind.DATA:
-            known_data.append(name)
-    return guesses.promote_apps(project, known_data)
-
-
-def _project_to_restore(target: Project, history: History) -> Project:
-    """Return the earlier project with today's data services."""
-    services = {
-        name: _with_current_role(service, history.services.get(name)) for name, service in target.services.items()
-    }
-    project = replace(target, services=services)
-    for service in (*services.values(), *history.services.values()):
-        if service.kind is Kind.DATA and (newest := history.project_with(service.name)):  # it may have been dropped
-            project = project.with_services_of(newest, [service.name])
-    return project
-
-
-def _with_current_role(earlier: Service, current: Service | None) -> Service:
-    """Return an earlier version of a service with the role that it has today.
-
-    A key that corrects a guess holds for earlier releases too. And 0.5.0 has stored no upstreams.
-    """
-    if current is None:
-        return earlier
-    if current.declared_kind in (APP, Kind.WORKER) and earlier.kind in (Kind.DATA, Kind.WORKER):
-        earlier = replace(earlier, kind=Kind.WORKER).with_options({"kind": current.declared_kind})
-    if current.upstreams and not earlier.upstreams:
-        earlier = earlier.with_options({"upstreams": current.upstreams})
-    return earlier
-
-
 class Planner:
     """Makes the plan of a deploy or a rollback. `RestartPlanner` varies it."""
 
     def __init__(self, request: Request, hosts: Sequence[HostState], history: History) -> None:
         self._request, self._hosts, self._history = request, hosts, history
-        self._released = history.current or Project(request.project.name, {})
+        self._new_data = roles.new_data(request.declared_data, history)
+        self._released = roles.with_data(history.current or Project(request.project.name, {}), self._new_data)
         self._definitions = self._make_definitions()
         self._project = self._definitions.project
         self._services = self._project.services
@@ -226,8 +207,11 @@ class Planner:
 
     def _make_definitions(self) -> Definitions:
         request, hosts, history = self._request, self._hosts, self._history
-        prepared = _project_to_restore if request.is_rollback else _project_to_deploy
-        project = carry_over(prepared(request.project, history), hosts, history)
+        if request.is_rollback:
+            project = roles.project_to_restore(request.project, history, self._new_data)
+        else:
+            project = roles.project_to_deploy(request.project, history, request.named)
+        project = carry_over(project, hosts, history)
         return Definitions(project, place(project, request.urls, hosts, history.layout))
 
     @property
@@ -245,6 +229,7 @@ class Planner:
         behind = ({service.name for service in outdated} - stepped) | self._left_on_old_image(created)
         changes = image_changes(created, self._hosts, self._history)
         downgrades = [change.question for change in changes if change.is_downgrade and not self._request.is_rollback]
+        advice = self._role_advice(created, behind=[service for service in outdated if service.kind is Kind.DATA])
         return Plan(
             definitions=self._definitions,
             result=self._result(untouched, outdated, removed),
@@ -253,10 +238,13 @@ class Planner:
             left={service.name: self._left_reason(service) for service in untouched if service.name not in stepped},
             behind=[] if self._request.is_rollback else sorted(behind),
             images=list(format_changes(changes)),
-            notes=list(dict.fromkeys([*self._notes(created), *names.notes])),
-            questions=list(dict.fromkeys([*downgrades, *self._questions(created, removed)])),
+            notes=list(dict.fromkeys([*self._notes(created), *advice.notes, *names.notes])),
+            questions=list(dict.fromkeys([*advice.all_questions, *downgrades, *self._questions(created, removed)])),
             returned_migrations=self._returned_migrations(),
-            warnings=names.warnings,
+            warnings=[*self._request.warnings, *advice.warnings, *names.warnings],
+            doubts=advice.doubts,
+            half_release=advice.half_release,
+            new_data=self._new_data,
         )
 
     def _result(self, untouched: Sequence[Service], outdated: Sequence[Service], removed: Sequence[str]) -> Project:
@@ -300,6 +288,8 @@ class Planner:
         """Return whether all hosts have just the containers that the file asks for."""
         if service.kind is Kind.MIGRATION:
             return self._has_run(service)
+        if roles.leaves_data(service, self._released):  # its first container as a site or a worker
+            return False
         for host in self._hosts:
             running = self._history.in_service(host, service.name)
             if len(running) != self._replicas(service, host):
@@ -381,15 +371,23 @@ class Planner:
             steps += self._steps_up_to(service, due, visited)
         return steps
 
-    def _steps_up_to(self, service: Service, due: Sequence[Service], visited: set[str]) -> list[Step]:
-        """Return the steps of a service's predecessors, and then its own. It skips the `visited`, and adds to them."""
+    def _steps_up_to(
+        self, service: Service, due: Sequence[Service], visited: set[str], waiting: Collection[str] = ()
+    ) -> list[Step]:
+        """Return the steps of a service's predecessors, and then its own. It skips the `visited`, and adds to them.
+
+        `waiting` are the visited services whose steps come after these.
+        """
         if service.name in visited:
             return []
         visited.add(service.name)
         apps = self._changed_apps(service)
         steps = []
-        for predecessor in self._predecessors([*apps, service], due):
-            steps += self._steps_up_to(predecessor, due, visited)
+        waiting = {*waiting, service.name}
+        behind = [worker for worker in self._missing_behind(service, due) if worker not in apps]
+        behind = [worker for worker in behind if self._all_needs(worker).isdisjoint(waiting)]
+        for predecessor in (*self._predecessors([*apps, service], due), *behind):
+            steps += self._steps_up_to(predecessor, due, visited, waiting)
         # A missing app has a step of its own already if a predecessor depends on it.
         app_steps = tuple(self._step(app, site=service.name) for app in apps if app.name not in visited)
         visited.update(app.name for app in apps)
@@ -403,6 +401,28 @@ class Planner:
                 if part.name in units.proxies_of(self._project, other) and not units.sites_of(self._project, other):
                     yield other
 
+    def _missing_behind(self, site: Service, due: Sequence[Service]) -> Iterator[Service]:
+        """Yield the workers without which a site may fail its health check. Compose would start them together."""
+        if site.kind is not Kind.SITE:
+            return
+        for worker in due:
+            is_plain_worker = worker.kind is Kind.WORKER and not units.sites_of(self._project, worker)
+            if not is_plain_worker or self._is_running(worker) or self._history.is_job(worker.name):
+                continue
+            has_done_without = self._is_running(site) and not site.uses(worker.name)
+            if not has_done_without and guesses.may_be_behind(self._project, site, worker):
+                yield worker
+
+    def _is_running(self, service: Service) -> bool:
+        return any(host.running(service.name) for host in self._hosts)
+
+    def _all_needs(self, service: Service) -> set[str]:
+        """Return the services that one depends on, also by way of others."""
+        needs = set(service.needs)
+        for name in service.needs.keys() & self._services.keys():
+            needs |= self._all_needs(self._services[name])
+        return needs
+
     def _step(self, service: Service, site: str = "") -> Step:
         replicas = {host.name: self._replicas(service, host) for host in self._placed[service.name]}
         proxies = tuple(name for name in units.proxies_of(self._project, service) if name != site)
@@ -413,7 +433,7 @@ class Planner:
 
         With Compose it would start together with the sites, so an app may wait for it without saying so.
         """
-        if service.kind is not Kind.WORKER or any(host.running(service.name) for host in self._hosts):
+        if service.kind is not Kind.WORKER or self._is_running(service):
             return False
         # Once the sites run, it may as well be meant for after the switch, as one that empties a cache is.
         are_sites_up = not any(map(self._is_missing, self._project.services_of_kind(Kind.SITE)))
@@ -428,13 +448,22 @@ class Planner:
         return [changed[name] for name in order if name in changed]
 
     def _prerequisites(self, service: Service) -> Iterator[Service]:
-        """Yield the migrations and the missing services that a service depends on."""
+        """Yield the migrations, the changed jobs and the missing services that a service depends on."""
         for needed in (self._services[name] for name in service.needs if name in self._services):
             is_run = needed.kind is Kind.MIGRATION and self._request.runs_migrations
-            if is_run or self._is_missing(needed):
+            if is_run or self._is_pending(needed):
                 yield needed
             else:
-                yield from filter(self._is_missing, self._prerequisites(needed))
+                yield from filter(self._is_pending, self._prerequisites(needed))
+
+    def _is_pending(self, service: Service) -> bool:
+        """Return whether a service has to start before those that depend on it: it is missing, or a changed job."""
+        if self._is_missing(service):
+            return True
+        is_job = service.kind is Kind.WORKER and self._history.is_job(service.name)
+        if not is_job or self._is_current(service):
+            return False
+        return self._request.runs_migrations or self._is_due(service)
 
     def _is_due(self, service: Service) -> bool:
         """Return whether the request calls for a step for this service."""
@@ -457,7 +486,7 @@ class Planner:
             if not all(host.of(service.name) for host in self._placed[service.name]):
                 raise Refused(f"{service.name} has data, and new hosts: run {rosterctl('deploy', service.name)} first")
             return Action.RESUME
-        if not any(host.running(service.name) for host in self._hosts):
+        if not self._is_running(service):
             return Action.START
         return Action.SWITCH if service.kind is Kind.SITE else Action.REPLACE
 
@@ -489,6 +518,10 @@ class Planner:
         created = _created_by(steps)
         for service in created:
             obstacles += [f"{service.name}: {obstacle}" for obstacle in self._obstacles(service, created)]
+        if not self._request.is_rollback and not self._request.is_restart:
+            for service in self._project.services_of_kind(Kind.DATA):
+                if service.follows_list and service not in created:
+                    obstacles += checks.unapplied_protections(service, self._hosts)
         if obstacles:
             raise Refused("\n".join(dict.fromkeys(obstacles)))
 
@@ -538,11 +571,23 @@ class Planner:
         """Return the plan's words for a service without a step."""
         if service.name in self._returned_migrations():
             return "gets that release's definition, and is not run"
+        if service.name in self._new_data and self._is_current(service):
+            return "is recorded as data, and keeps its container"
         if self._request.is_rollback and service.kind in (Kind.MIGRATION, Kind.DATA):
             return "left alone by a rollback"
         if self._is_current(service):
             return "unchanged"
         return f"differs, and stays as it is: {rosterctl('deploy', service.name)} applies the change"
+
+    def _role_advice(self, created: Sequence[Service], behind: Sequence[Service]) -> role_advice.Advice:
+        """Return what the user should know of the services' roles. `behind` is the data whose change is not applied."""
+        request = self._request
+        if request.is_restart:
+            return role_advice.Advice()
+        if request.is_rollback:
+            return role_advice.for_rollback(request.project, self._project, created, self._history)
+        unasked = [] if request.named else behind
+        return role_advice.for_deploy(self._definitions, created, unasked, self._history)
 
     def _notes(self, created: Sequence[Service], /) -> Iterator[str]:
         """Yield what the user should know, and need not agree to."""

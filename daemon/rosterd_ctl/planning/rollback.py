@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.planning.roles import project_to_restore
 from rosterd_ctl.project.model import Kind, Project
 from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.state.drift import drift
@@ -102,7 +103,7 @@ def _shows_failed_undo(history: History, hosts: Sequence[HostState]) -> bool:
 def _previous_version(history: History) -> int:
     running = history.current.version if history.current else None
     for release in reversed(history.live_releases):
-        if release.project and release.project.version != running:
+        if release.project and project_to_restore(release.project, history).version != running:
             return release.number
     for release in reversed(history.live_releases):
         if release.project and history.current and changed_migrations(history.current, release.project):

@@ -56,6 +56,7 @@ class Targets:
     balancers: Sequence[str] = ()
     others: Sequence[str] = ()
     addresses: dict[str, str] = field(default_factory=dict)
+    data: Sequence[str] = ()
 
     @property
     def project(self) -> str:
@@ -121,11 +122,20 @@ class Checkout:
             service[EXTENSION] = written["services"][name].get(EXTENSION, {})  # Compose's JSON lacks it
             if 0 in (service.get("scale"), service.get("deploy", {}).get("replicas")):
                 config.setdefault(SCALED_TO_ZERO, {})[name] = config["services"].pop(name)
+        if "data" in written.get(EXTENSION, {}):
+            config[EXTENSION] = {"data": self._without_idle_services(targets.data, config)}
         if targets.urls != [OWN_ENGINE]:
             problems = [*self._unasked_files(), *self._unset_variables()]
             if problems:
                 raise Refused("\n".join(problems))
         return targets, config, written
+
+    def _without_idle_services(self, names: Sequence[str], config: Document) -> list[str]:
+        """Return these names without the services that are scaled to zero, or whose profile is not on."""
+        idle = set(config.get(SCALED_TO_ZERO, ()))
+        if set(names) - config["services"].keys() - idle:  # only then is a further run of Compose needed
+            idle |= self.inactive_services()
+        return [name for name in names if name not in idle]
 
     def overridden_name(self) -> str:
         """Return the COMPOSE_PROJECT_NAME of the shell or an env file, if -p gives another name; otherwise empty."""
@@ -319,6 +329,7 @@ class Checkout:
             balancers=keys.balancers,
             others=service_hosts,
             addresses=dict(keys.addresses),
+            data=keys.data or (),
         )
         if strangers := targets.addresses.keys() - {*targets.urls, *keys.hosts}:
             raise Refused(f"{EXTENSION}.addresses has {min(strangers)}, which is no host: write it as in `hosts`")

@@ -7,13 +7,14 @@ below `x-`, so a typing error would otherwise send a release to this machine.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from difflib import get_close_matches
 from typing import Any, TypeVar
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.model import APP, EXTENSION, Document, Kind
+from rosterd_node.registrar.labels import PREFIX
 
 Parser = Callable[[str, object], object]
 """Takes a key's full name and its value, in which every scalar is text. Returns the typed value, or raises Refused."""
@@ -33,6 +34,12 @@ def _parse_addresses(name: str, value: object) -> dict[str, str]:
     if not isinstance(value, dict) or not _are_distinct_words(list(value.values())):
         raise Refused(f"{name} needs a different address for each host, such as `ssh://web1: 10.8.0.1`")
     return value
+
+
+def _parse_services(name: str, value: object) -> tuple[str, ...]:
+    if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
+        raise Refused(f"{name} needs a list of services, such as [db, redis], or [] for none")
+    return tuple(dict.fromkeys(value))  # several Compose files may each list a service
 
 
 def _parse_kind(name: str, value: object) -> str:
@@ -64,6 +71,8 @@ class ProjectKeys:
     balancers: tuple[str, ...] = _key(_parse_hosts, tuple)
     addresses: Mapping[str, str] = _key(_parse_addresses, dict)
     """The address of a host in the cluster, by its URL."""
+    data: tuple[str, ...] | None = _key(_parse_services, lambda: None)
+    """The data services. Without the key, they are guessed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +95,16 @@ def parse_project_keys(document: Document) -> ProjectKeys:
 def parse_service_keys(name: str, service: Document) -> ServiceKeys:
     """Return the keys of one service. Raises Refused."""
     return _parse(ServiceKeys, service, where=f"{name}: ")
+
+
+def misplaced_keys(document: Document) -> Iterator[str]:
+    """Yield a warning for each service that has rosterd's labels or keys below `deploy`, where Swarm has labels."""
+    for name, service in document.get("services", {}).items():
+        deploy = service.get("deploy", {})
+        if labels := sorted(label for label in deploy.get("labels", ()) if label.startswith(PREFIX)):
+            yield (f"{name}: {', '.join(labels)} below deploy.labels has no effect: move it to services.{name}.labels")
+        if EXTENSION in deploy:
+            yield f"{name}: {EXTENSION} below deploy has no effect: move it to services.{name}.{EXTENSION}"
 
 
 def _parse(model: type[Keys], section: Document, where: str) -> Keys:

@@ -2,12 +2,16 @@
 
 | question | function |
 |---|---|
-| is it a database? | `guess_data`, and `promote_apps` for those that only look like one |
+| which services would `x-rosterd.data` list? | `guess_data`, less those that `promote_apps` takes out |
+| is that guess wrong? | `may_be_app` |
+| does the list lack a database? | `database_signs` |
 | is it the app behind a site? | `sites_in_front` |
 | does it pass requests on to another service? | `may_proxy` |
-| is it a job that prepares the sites? | `may_prepare_sites` |
+| does it have to start before a site? | `may_be_behind` and `may_prepare_sites` |
+| has it got `kind: app` by mistake? | `may_inherit_app` |
 
-`doubts` explains each guess that a user should check. `x-rosterd.kind` overrides them all.
+`x-rosterd.data` replaces the first guess, and `x-rosterd.kind` the guess of an app. `doubts` explains each guess that a
+user should check.
 """
 
 from __future__ import annotations
@@ -24,6 +28,7 @@ _WORKER_NAME: Final = re.compile(r"(?<![a-z])(worker|celery|sidekiq|queue|cron|s
 _JOB_NAME: Final = re.compile(r"(?<![a-z])(init|setup|migrat|seed|collectstatic)", re.IGNORECASE)
 _RESTARTS_ALWAYS: Final = ("always", "unless-stopped", "any")
 _DATABASE_PORTS: Final = frozenset((1433, 3306, 5432, 5672, 5984, 6379, 7687, 8086, 8123, 9042, 9200, 26257, 27017))
+_DATABASE_URL: Final = re.compile(r"^(jdbc:)?(postgres(ql)?|mysql2?|mariadb|mongodb|rediss?)(\+\w+)?://")
 
 # --- data ----------------------------------------------------------------------------------------------------------
 
@@ -44,6 +49,8 @@ def guess_data(
 
     data = set()
     for name, service in services.items():
+        if service.declared_kind or name in sites or name in migrations:
+            continue
         runs_site_code = any(shares_origin(name, site) for site in sites)
         runs_migrated_code = any(follows_migration(name, migration) for migration in migrations)
         if _written_mounts(service) and not runs_site_code and not runs_migrated_code:
@@ -62,7 +69,7 @@ def _image_origins(service: Service, config: Document) -> set[object]:
 
 def promote_apps(project: Project, known_data: Collection[str]) -> Project:
     """Make workers of the apps that look like data, and of the services that run an app's image."""
-    candidates = [service for service in _guessed_data(project) if service.name not in known_data]
+    candidates = [service for service in guessed_data(project) if service.name not in known_data]
     apps = [service for service in project.services.values() if service.declared_kind == APP]
     behind_sites = [service for service in candidates if sites_in_front(project, service)]
     apps += [service for service in behind_sites if not _database_reason(project, service)]
@@ -77,8 +84,49 @@ def promote_apps(project: Project, known_data: Collection[str]) -> Project:
     return replace(project, services=services)
 
 
-def _guessed_data(project: Project) -> list[Service]:
-    return [service for service in project.services_of_kind(Kind.DATA) if not service.declared_kind]
+def guessed_data(project: Project) -> list[Service]:
+    """Return the services that are data only by a guess."""
+    data = project.services_of_kind(Kind.DATA)
+    return [service for service in data if not service.declared_kind and not service.follows_list]
+
+
+def database_signs(service: Service) -> str:
+    """Return what makes a service almost surely a database: its port and a volume. It is empty for any other."""
+    ports, written = _database_ports(service), _written_mounts(service)
+    if ports and written:
+        return f"it writes {written[0].target} and has the port {min(ports)} of a database"
+    return ""
+
+
+def may_be_app(project: Project, service: Service) -> bool:
+    """Return whether a service that counts as data may rather be a part of the application."""
+    if _database_ports(service):
+        return False
+    same_image = [other for other in project.services.values() if other.image.fingerprint == service.image.fingerprint]
+    return any(_uses_database(project, other) for other in same_image) or bool(sites_in_front(project, service))
+
+
+def likely_data(project: Project) -> list[str]:
+    """Return the list to suggest for `x-rosterd.data`. It leaves out what may be the application."""
+    names = []
+    for name, service in project.services.items():
+        if service.declared_kind:
+            is_data = service.declared_kind == Kind.DATA
+        elif service.kind is Kind.DATA:
+            is_data = not may_be_app(project, service)
+        else:
+            is_data = service.kind is not Kind.MIGRATION and bool(database_signs(service))
+        if is_data:
+            names.append(name)
+    return names
+
+
+def _uses_database(project: Project, service: Service) -> bool:
+    """Return whether a service connects to one of the project's databases, or has the URL of any other."""
+    for name, other in project.services.items():
+        if name != service.name and _database_ports(other) and service.connects_to(name):
+            return True
+    return any(_DATABASE_URL.match(value) for value in service.environment.values())
 
 
 def _database_reason(project: Project, service: Service) -> str:
@@ -122,7 +170,7 @@ def _private_folder(service: Service, others: Collection[Service]) -> str:
 
 def sites_in_front(project: Project, service: Service) -> dict[str, str]:
     """Return the sites whose app a service is, or would be as a worker, each with the reason."""
-    sites = project.services_of_kind(Kind.SITE)
+    sites = _sites(project)
     reasons = {}
     for site in sites:
         if service.declared_kind == APP and (len(sites) == 1 or site.uses(service.name)):
@@ -161,6 +209,56 @@ def _shared_mounts(site: Service, service: Service) -> list[Mount]:
         if site_mounts and any(either.holds_data for either in (mount, *site_mounts)):
             shared.append(mount)
     return shared
+
+
+def may_be_behind(project: Project, site: Service, worker: Service) -> bool:
+    """Return whether a site may pass requests on to a worker, as Caddy or Kong does by a file that is not read."""
+    if _is_named_as_worker(worker):
+        return False
+    if site.uses(worker.name):
+        return True
+    runs_site_code = any(other.image.fingerprint == worker.image.fingerprint for other in _sites(project))
+    if runs_site_code:
+        return False
+    is_front = not _uses_database(project, site)
+    if worker.uses(site.name):  # it may be a client of the site, which cannot start without it
+        return is_front and _uses_database(project, worker)
+    return is_front or bool(worker.offered_ports)
+
+
+def possible_fronts(project: Project, worker: Service) -> list[str]:
+    """Return the sites whose app a plain worker may be, although `sites_in_front` has too little evidence."""
+    if worker.declared_kind or is_named_as_job(worker) or _database_ports(worker) or sites_in_front(project, worker):
+        return []
+    if not worker.image.is_built and not _uses_database(project, worker):
+        return []
+    fronts = []
+    for site in _sites(project):
+        is_likely = site.uses(worker.name) or (worker.offered_ports and not _uses_database(project, site))
+        if is_likely and may_be_behind(project, site, worker):
+            fronts.append(site.name)
+    return fronts
+
+
+def may_inherit_app(project: Project, service: Service) -> bool:
+    """Return whether a service may have `kind: app` only from a YAML anchor that it shares with the real app."""
+
+    def is_used(app: Service) -> bool:
+        return any(site.uses(app.name) for site in _sites(project))
+
+    others = [other for other in project.services.values() if other.declared_kind == APP and other.name != service.name]
+    if service.declared_kind != APP or not others:
+        return False
+    if _is_named_as_worker(service):
+        return True
+    if is_used(service):
+        return False
+    twins = [other for other in others if other.image.fingerprint == service.image.fingerprint]
+    return any(is_used(twin) or "command" in service.definition for twin in twins)
+
+
+def _sites(project: Project) -> list[Service]:
+    return project.services_of_kind(Kind.SITE)
 
 
 def may_proxy(proxy: Service, service: Service, *, is_its_site: bool) -> bool:
@@ -221,8 +319,19 @@ def doubts(project: Project) -> Iterator[tuple[str, str]]:
         for site, reason in sites_in_front(project, service).items():
             remedy = "If not, set its x-rosterd.kind: worker, or data"
             yield service.name, f"is the app behind {site}, since {reason}. {remedy}"
+    yield from data_doubts(project)
 
-    for service in _guessed_data(project):
+
+def data_doubts(project: Project) -> Iterator[tuple[str, str]]:
+    """Yield those of the `doubts` that `x-rosterd.data` would end."""
+    for site in _sites(project):
+        is_undeclared = not site.declared_kind and not site.follows_list
+        has_clients = any(other.connects_to(site.name) for other in project.services.values() if other is not site)
+        if is_undeclared and has_clients and _written_mounts(site) and not site.image.is_built:
+            remedy = "If it is a store, such as MinIO, list it in x-rosterd.data"
+            yield site.name, f"is a site, so a rollback gives it an older image on the same volume. {remedy}"
+
+    for service in guessed_data(project):
         if sites := sites_in_front(project, service):
             reason = _database_reason(project, service) or "it was released as data"
             remedy = f"If it is the app behind {min(sites)}, and may be rolled back, set its x-rosterd.kind: app"

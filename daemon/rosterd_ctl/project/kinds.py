@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project import guesses, units
-from rosterd_ctl.project.extension import ServiceKeys, parse_service_keys
+from rosterd_ctl.project.extension import ServiceKeys, parse_project_keys, parse_service_keys
 from rosterd_ctl.project.model import (
     APP,
     COMPLETED,
@@ -22,6 +22,7 @@ from rosterd_ctl.project.model import (
     Storage,
     StoredOptions,
 )
+from rosterd_node.registrar.containers import Container
 from rosterd_node.registrar.labels import labels_of
 
 _REPLACED_KEYS: Final = {"image", "build", "platform", "pull_policy", "secrets", "configs", EXTENSION}
@@ -33,10 +34,17 @@ _RESOLVED_KEYS: Final = {"profiles", "develop", "env_file", "label_file"}
 def build_project(config: Document, images: Mapping[str, Image], mounts: Mapping[str, list[Mount]]) -> Project:
     """Read Compose's resolved file, given the image and the mounts of each service. Raises Refused."""
     services = {name: _build_service(config, name, images[name], mounts[name]) for name in config["services"]}
-    kinds = _decide_kinds(config, services)
+    listed = parse_project_keys(config).data
+    migrations = _find_migrations(services)
+    if listed is None:
+        data = _declared_or_guessed_data(config, services, migrations)
+    else:
+        _require_valid_list(listed, services, migrations)
+        services = {name: _following_list(service, listed) for name, service in services.items()}
+        data = {name for name, service in services.items() if service.declared_kind == Kind.DATA}
     project = Project(
         name=config["name"],
-        services={name: replace(service, kind=kinds[name]) for name, service in services.items()},
+        services={name: _with_kind(service, data, migrations) for name, service in services.items()},
         volumes={volume["name"]: volume | {"x-key": key} for key, volume in config.get("volumes", {}).items()},
         networks=config.get("networks", {}),
     )
@@ -46,6 +54,11 @@ def build_project(config: Document, images: Mapping[str, Image], mounts: Mapping
     if errors:
         raise Refused("\n".join(errors))
     return project
+
+
+def has_route(labels: Mapping[str, str]) -> bool:
+    """Return whether these labels ask the balancers for requests. Those of a site do, and those of data may."""
+    return bool(labels_of(Container("", "", labels)))
 
 
 def _build_service(config: Document, name: str, image: Image, mounts: list[Mount]) -> Service:
@@ -72,6 +85,8 @@ def _stored_options(service: Service, keys: ServiceKeys, config: Document) -> St
     options = StoredOptions()
     if keys.kind:
         options["kind"] = keys.kind
+    if keys.kind == Kind.DATA and has_route(service.labels):
+        options["follows_list"] = True
     if keys.snapshot:
         options["snapshot"] = True
     if upstreams := _upstream_services(service, config):
@@ -98,25 +113,56 @@ def _upstream_services(service: Service, config: Document) -> list[str]:
     return upstreams
 
 
-def _decide_kinds(config: Document, services: Mapping[str, Service]) -> dict[str, Kind]:
-    """Return each service's kind. What the file says comes first, and a guess last."""
-    migrations = _find_migrations(services)
-    labelled = {name for name, service in services.items() if labels_of(service.to_container(config["name"]))}
-    sites = labelled - migrations
-    guessed_data = guesses.guess_data(config, services, sites, migrations)
-    kinds = {}
+def _with_kind(service: Service, data: Collection[str], migrations: Collection[str]) -> Service:
+    if service.name in migrations:
+        return replace(service, kind=Kind.MIGRATION)
+    if service.name in data:
+        return replace(service, kind=Kind.DATA)
+    return replace(service, kind=Kind.SITE if has_route(service.labels) else Kind.WORKER)
+
+
+def _following_list(service: Service, listed: Collection[str]) -> Service:
+    """Return a service of a project with `x-rosterd.data`. To be listed is the same as to have `kind: data`."""
+    options = StoredOptions(follows_list=True)
+    if service.name in listed:
+        options["kind"] = Kind.DATA.value
+    return service.with_options(options)
+
+
+def _declared_or_guessed_data(
+    config: Document, services: Mapping[str, Service], migrations: Collection[str]
+) -> set[str]:
+    """Return the data services of a project without `x-rosterd.data`."""
+    declared = {name for name, service in services.items() if service.declared_kind == Kind.DATA}
+    sites = {name for name, service in services.items() if has_route(service.labels)} - declared - set(migrations)
+    return declared | guesses.guess_data(config, services, sites, migrations)
+
+
+def _require_valid_list(listed: Collection[str], services: Mapping[str, Service], migrations: Collection[str]) -> None:
+    """Raise Refused if `x-rosterd.data` names what cannot be data, or lacks what looks like a database."""
+    key = f"{EXTENSION}.data"
+    errors = []
+    for name in listed:
+        if name not in services:
+            errors.append(f"{key} has {name!r}, which is no service: the project has {', '.join(services)}")
+        elif services[name].declared_kind not in ("", Kind.DATA):
+            kind = services[name].declared_kind
+            errors.append(f"{name}: it is in {key}, but its {EXTENSION}.kind is {kind}: remove one of the two")
+        elif name in migrations:
+            errors.append(
+                f"{name}: it is in {key}, but another service waits for its end: "
+                f"take it off the list, or remove the condition {COMPLETED}"
+            )
     for name, service in services.items():
-        if name in migrations:
-            kinds[name] = Kind.MIGRATION
-        elif name in sites:
-            kinds[name] = Kind.SITE
-        elif service.declared_kind:
-            kinds[name] = Kind.DATA if service.declared_kind == Kind.DATA else Kind.WORKER
-        elif name in guessed_data:
-            kinds[name] = Kind.DATA
-        else:
-            kinds[name] = Kind.WORKER
-    return kinds
+        has_role = name in listed or name in migrations or service.declared_kind
+        if not has_role and (signs := guesses.database_signs(service)):
+            kind = Kind.SITE if has_route(service.labels) else Kind.WORKER
+            errors.append(
+                f"{name}: {signs}, but {key} lacks it: add it there. If a rollback may give it an older image, "
+                f"set its {EXTENSION}.kind: {kind}"
+            )
+    if errors:
+        raise Refused("\n".join(errors))
 
 
 def _find_migrations(services: Mapping[str, Service]) -> set[str]:

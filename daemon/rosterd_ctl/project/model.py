@@ -135,6 +135,11 @@ class StoredOptions(TypedDict, total=False):
     """
 
     kind: str
+    """Its own `x-rosterd.kind`, or `data` if the project's `x-rosterd.data` lists it."""
+    follows_list: bool
+    """`x-rosterd.data` has decided whether it is data, and no guess. `kind: data` beside a route counts as that."""
+    asks_if_behind: bool
+    """The history began with 0.7.0 or later, so no script expects half a release to pass without `--yes`."""
     snapshot: bool
     upstreams: list[str]
     required: list[str]
@@ -184,6 +189,10 @@ class Service:
     def declared_kind(self) -> str:
         """Its `x-rosterd.kind`; empty if the kind follows from the file, or from a guess."""
         return self.options.get("kind", "")
+
+    @property
+    def follows_list(self) -> bool:
+        return bool(self.options.get("follows_list"))
 
     @property
     def takes_snapshot(self) -> bool:

@@ -39,6 +39,7 @@ class World:
         self.images = {"app": Image("app", "one", (8000,)), "postgres": Image("postgres", "pg", (5432,))}
         self.hosts = {f"web{n}": HostState(f"web{n}", f"web{n}", f"10.8.0.{n}", has_balancer=n == 1) for n in (1, 2)}
         self.urls, self.history, self.folder, self.secrets = list(self.hosts), History(), folder, {}
+        self.data = None
         self._ids = count()
 
     def rebuild(self, image="app"):
@@ -47,6 +48,8 @@ class World:
     def project(self):
         volumes = {key: {"name": f"shop_{key}"} for key in ("db", "media")}
         written = {"name": "shop", "services": self.services, "volumes": volumes, "secrets": self.secrets}
+        if self.data is not None:
+            written["x-rosterd"] = {"data": self.data}
         config = deepcopy(written)
         for mount in (each for service in config["services"].values() for each in service.get("volumes", ())):
             if mount["type"] == "bind":

@@ -20,6 +20,7 @@ from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import rosterctl
+from rosterd_ctl.project.kinds import has_route
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.balancer import read_view
 from rosterd_ctl.remote.balancer_views import View
@@ -120,7 +121,7 @@ def _sites_served_by(view: View, compose_name: str) -> list[str]:
 def _released_site(session: Session, name: str) -> list[str]:
     """Return the name that the registrar gives a site's containers. It is for a site that has none just now."""
     service = session.survey().history.services.get(name)
-    if service is None or service.kind is not Kind.SITE:
+    if service is None or service.kind is Kind.MIGRATION or not has_route(service.labels):
         return []
     return [service.labels.get(f"{PREFIX}role", f"{session.project}-{name}")]
 
