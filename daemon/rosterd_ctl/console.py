@@ -52,14 +52,16 @@ def printable(text: str) -> str:
     return "".join(each if each.isprintable() or each in "\n\t" else "?" for each in text)
 
 
-def confirm(changes: Sequence[str], *, yes: bool, doubts: Sequence[str] = ()) -> None:
+def confirm(changes: Sequence[str], *, yes: bool, doubts: Sequence[str] = (), is_printed: bool = False) -> None:
     """Return if the user agrees to these changes. `doubts` are a question only at a terminal. Raises Refused."""
-    for doubt in doubts:
-        print_message(f"warning: {doubt}")
-    for change in changes:
-        print_message(f"attention: {change}")
     has_question = changes or (doubts and sys.stdin.isatty())
-    if yes or not has_question:
+    needs_answer = has_question and not yes
+    if needs_answer or not is_printed:
+        for doubt in doubts:
+            print_message(f"warning: {doubt}")
+        for change in changes:
+            print_message(f"attention: {change}")
+    if not needs_answer:
         return
     if not sys.stdin.isatty():
         raise Refused("nothing was changed: to agree, run this in a terminal, or give --yes")

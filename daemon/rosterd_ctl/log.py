@@ -97,6 +97,10 @@ def disable() -> None:
     _state.logger = None
 
 
+def is_enabled() -> bool:
+    return _state.logger is not None
+
+
 def register_engine(docker_host: str, url: str) -> None:
     """Note that a program with this DOCKER_HOST reaches the host that the user calls `url`."""
     _state.engine_urls[docker_host] = url

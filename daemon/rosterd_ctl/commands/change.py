@@ -22,6 +22,8 @@ class Question:
     """These are a question only at a terminal."""
     needs_project_name: bool = False
     """The change deletes data for good, so a plain yes is not enough."""
+    is_printed: bool = False
+    """A plan has begun with it, so it is repeated only if it has to be asked."""
 
 
 class Change(ABC):

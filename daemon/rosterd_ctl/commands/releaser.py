@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 
+from rosterd_ctl import log
 from rosterd_ctl.apply.converge import GRACE_S
 from rosterd_ctl.apply.desired import running_replicas, unchanged_state
 from rosterd_ctl.apply.migration import RunningMigration, running_migrations
@@ -19,10 +20,11 @@ from rosterd_ctl.apply.verify import Fault, Observation
 from rosterd_ctl.commands import data_risks
 from rosterd_ctl.commands.change import Change, Question
 from rosterd_ctl.commands.external import record_external
+from rosterd_ctl.commands.hidden_files import hidden_file_warnings
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import confirm, print_message, print_table
 from rosterd_ctl.errors import CtlError
-from rosterd_ctl.planning import shared_names
+from rosterd_ctl.planning import printed_notes, shared_names
 from rosterd_ctl.planning.moves import copies_of, describe_moves, hosts_after, ledger_after
 from rosterd_ctl.planning.plan import Action, Plan, Request, make_plan
 from rosterd_ctl.planning.questions import may_take_data
@@ -80,40 +82,72 @@ class Releaser(Change):
     ) -> None:
         self._session, self._request, self._plan, self._states = session, request, plan, states
         self._commit, self._rollback_to = commit, rollback_to
+        self._services = plan.definitions.project.services.keys()
         self._served_before = session.found.served()
+        self._question = self._make_question()
+        self._warnings = [*plan.warnings, *self._question.doubts, *hidden_file_warnings(session, plan)]
 
     def release(self) -> None:
         """Print the plan, and carry it out. Raises CtlError unless the requested project runs in the end."""
         self._print_plan()
         if self._plan.is_empty:
-            confirm(self._plan.half_release, yes=self._session.options.yes or self._session.options.is_dry_run)
+            self._print_warnings()
+            options = self._session.options
+            confirm(self._question.changes, yes=options.yes or options.is_dry_run, is_printed=True)
             record_external(self._session, self._request.external)
             self._confirm_running()
             return
         self._session.artifacts.require(self._plan.definitions, self._plan.created)
         self._session.carry_out(self)
+        if self._session.options.is_dry_run:
+            self._print_warnings()
+
+    # --- the printed plan ------------------------------------------------------------------------------------------
 
     def _print_plan(self) -> None:
+        """Print what must not be missed, then the steps, and then the notes."""
         plan = self._plan
+        for change in self._question.changes:
+            print_message(f"attention: {change}")
+        self._print_warnings()
         print_table([("SERVICE", "KIND", "HOSTS", "PLAN"), *plan.rows()])
         for line in (*plan.images, *describe_moves(self._request.moves)):
             print_message(line)
-        retired = [describe_retired(container, host.name) for host, container in self._session.retired_containers()]
-        for note in (*plan.notes, *retired, *plan.ended_drains(self._served_before)):
-            print_message(f"note: {note}")
-        for warning in plan.warnings:
+        self._print_notes()
+
+    def _print_warnings(self) -> None:
+        for warning in printed_notes.merged(self._warnings, self._services):
             print_message(f"warning: {warning}")
 
-    # --- the steps of the session ----------------------------------------------------------------------------------
+    def _print_notes(self) -> None:
+        """Print the notes, except the advice that an earlier release has printed."""
+        plan, services = self._plan, self._services
+        seen = {} if log.is_enabled() else self._session.seen.ledger.seen_notes
+        advice = [note for note in plan.notes if note not in plan.urgent_notes]
+        repeated = [note for note in advice if printed_notes.is_seen(note, services, seen)]
+        notes = [note for note in plan.notes if note not in repeated]
+        notes += [describe_retired(container, host.name) for host, container in self._session.retired_containers()]
+        notes += plan.ended_drains(self._served_before)
+        for note in printed_notes.merged(notes, services):
+            print_message(f"note: {note}")
+        if number := len(printed_notes.merged(repeated, services)):
+            print_message(f"notes as before: {number}, which --verbose shows")
 
-    def question(self) -> Question:
+    def _make_question(self) -> Question:
+        if self._plan.is_empty:
+            return Question(printed_notes.merged(self._plan.half_release, self._services))
         changes, doubts = list(self._plan.questions), [*self._plan.doubts, *self._request.doubts]
         doubts += data_risks.ending_wals(self._session, self._plan)
         if not self._request.is_restart:  # it takes no snapshot
             evicted = data_risks.evicted_snapshots(self._session, self._plan)
             changes += evicted.changes
             doubts += evicted.doubts
-        return Question(changes, doubts)
+        return Question(printed_notes.merged(changes, self._services), doubts, is_printed=True)
+
+    # --- the steps of the session ----------------------------------------------------------------------------------
+
+    def question(self) -> Question:
+        return self._question
 
     def running_migrations(self) -> Sequence[RunningMigration]:
         names = [step.service.name for step in self._plan.steps if step.action is Action.MIGRATE]
@@ -138,6 +172,7 @@ class Releaser(Change):
             records.ledger = ledger_after(moves, records.ledger)
         if not self._request.is_restart:
             require_room(plan, records.locks)
+            records.ledger = self._with_seen_notes(records.ledger)
         records.ledger = self._with_attempt(records.ledger).with_external(self._request.external)
         records.begin(self._release, plan.definitions.placement.layout)
         documents = {state.name: plan.definitions.document(state, self._release.number) for state in self._states}
@@ -159,6 +194,7 @@ class Releaser(Change):
 
     def verify(self) -> None:
         """Report the verification with which the rollout has ended."""
+        self._print_warnings()
         report_release(self._release, self._plan, self._result, time.monotonic() - self._session.began_at)
 
     # --- what is recorded before the first step --------------------------------------------------------------------
@@ -197,6 +233,11 @@ class Releaser(Change):
         servers = [server for server in before.serving.servers if server.host in ledger.urls]
         ledger = ledger.with_replicas(Replica(server.id, server.host, server.service) for server in servers)
         return replace(ledger.with_hosts(before.hosts), attempt=attempt)
+
+    def _with_seen_notes(self, ledger: Ledger) -> Ledger:
+        created = [service.name for service in self._plan.created]
+        seen = printed_notes.seen_after(self._plan.notes, self._services, created, ledger.seen_notes)
+        return replace(ledger, seen_notes=seen)
 
     def _faults_in(self, observed: Observation) -> list[Fault]:
         return observed.faults(unchanged_state(self._plan.result, observed.hosts))

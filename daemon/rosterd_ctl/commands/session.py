@@ -263,7 +263,8 @@ class Session:
         options = self.options
         lacks_name = question.needs_project_name and options.confirmed_name is None
         if options.is_dry_run or not lacks_name:
-            confirm(question.changes, yes=options.yes or options.is_dry_run, doubts=question.doubts)
+            yes = options.yes or options.is_dry_run
+            confirm(question.changes, yes=yes, doubts=question.doubts, is_printed=question.is_printed)
         elif sys.stdin.isatty():
             confirm(question.changes, yes=True, doubts=question.doubts)  # the name is the answer
             self._require_name(click.prompt("To go on, type the project's name", err=True).strip())

@@ -31,17 +31,14 @@ def service_notes(definitions: Definitions, created: Sequence[Service], history:
 
 
 def _restart_policy_notes(created: Sequence[Service], history: History) -> Iterator[str]:
-    """Yield one note for all services that are meant to keep running, and that Docker would not restart."""
-    names = []
+    """Yield a note for each service that is meant to keep running, and that Docker would not restart."""
     for service in created:
         runs_once = service.kind is Kind.MIGRATION or history.is_job(service.name)
         if not runs_once and not service.restart:
-            names.append(service.name)
-    if names:
-        yield (
-            f"without a restart policy, a crash or a reboot ends {', '.join(names)}: "
-            'add `restart: unless-stopped`, or `restart: "no"` for a job that is meant to end'
-        )
+            yield (
+                f"{service.name}: without a restart policy, a crash or a reboot ends it: "
+                'add `restart: unless-stopped`, or `restart: "no"` for a job that is meant to end'
+            )
 
 
 def unused_host_notes(definitions: Definitions, listed: Sequence[HostState]) -> Iterator[str]:
@@ -83,8 +80,10 @@ def _created_service_notes(definitions: Definitions, service: Service, started: 
 
 
 def _could_take_snapshot(definitions: Definitions, site: Service) -> bool:
-    """Return whether to suggest `x-rosterd.snapshot`: the site has data, and the key would not be refused."""
+    """Return whether to suggest `x-rosterd.snapshot`: the site has all the data, and the key would not be refused."""
     if site.kind is not Kind.SITE or site.takes_snapshot or site.order == "start-first":
+        return False
+    if definitions.project.services_of_kind(Kind.DATA):
         return False
     with_key = site.with_options({"snapshot": True})
     project = replace(definitions.project, services=definitions.project.services | {site.name: with_key})

@@ -144,6 +144,8 @@ class Plan:
     """The first of the `questions`. They are asked even if there is nothing else to do."""
     new_data: Sequence[str] = ()
     """The sites and workers that become data. The history has to record that, even if no container changes."""
+    urgent_notes: Sequence[str] = ()
+    """Those of the notes that tell of this run, and are printed each time. The others are advice."""
 
     @property
     def is_empty(self) -> bool:
@@ -230,6 +232,7 @@ class Planner:
         changes = image_changes(created, self._hosts, self._history)
         downgrades = [change.question for change in changes if change.is_downgrade and not self._request.is_rollback]
         advice = self._role_advice(created, behind=[service for service in outdated if service.kind is Kind.DATA])
+        urgent_notes = list(self._urgent_notes(created))
         return Plan(
             definitions=self._definitions,
             result=self._result(untouched, outdated, removed),
@@ -238,8 +241,9 @@ class Planner:
             left={service.name: self._left_reason(service) for service in untouched if service.name not in stepped},
             behind=[] if self._request.is_rollback else sorted(behind),
             images=list(format_changes(changes)),
-            notes=list(dict.fromkeys([*self._notes(created), *advice.notes, *names.notes])),
+            notes=list(dict.fromkeys([*urgent_notes, *self._notes(created), *advice.notes, *names.notes])),
             questions=list(dict.fromkeys([*advice.all_questions, *downgrades, *self._questions(created, removed)])),
+            urgent_notes=urgent_notes,
             returned_migrations=self._returned_migrations(),
             warnings=[*self._request.warnings, *advice.warnings, *names.warnings],
             doubts=advice.doubts,
@@ -589,12 +593,15 @@ class Planner:
         unasked = [] if request.named else behind
         return role_advice.for_deploy(self._definitions, created, unasked, self._history)
 
-    def _notes(self, created: Sequence[Service], /) -> Iterator[str]:
-        """Yield what the user should know, and need not agree to."""
+    def _urgent_notes(self, created: Sequence[Service], /) -> Iterator[str]:
+        """Yield what the user should know of the hosts as they are now."""
         advised_rollbacks = {describe_restored(service.name, self._hosts, self._history) for service in created}
         for note in drift(self._hosts, self._history):
             if not (self._request.is_rollback and note in advised_rollbacks):
                 yield note
+
+    def _notes(self, created: Sequence[Service], /) -> Iterator[str]:
+        """Yield advice, to which the user need not agree."""
         for name, guess in guesses.doubts(self._project):
             if not self._is_current(self._services[name]):
                 yield f"{name} {guess}"

@@ -110,5 +110,8 @@ class RestartPlanner(Planner):
             return "never run by a restart"
         return "left alone, since it is not named"
 
-    def _notes(self, _created: Sequence[Service]) -> Iterator[str]:
+    def _urgent_notes(self, _created: Sequence[Service]) -> Iterator[str]:
         return drift(self._hosts, self._history, skipped=self._request.named)
+
+    def _notes(self, _created: Sequence[Service]) -> Iterator[str]:
+        return iter(())

@@ -149,6 +149,19 @@ class Engine:
         except NotFound:
             return None
 
+    def start_of_archive(self, container: str, path: str, max_bytes: int) -> bytes:
+        """Return about `max_bytes` of what `archive` does, or nothing if the path is missing."""
+        # The SDK's call cannot be closed early, and until then the container cannot be removed.
+        url = f"{self.api.base_url}/v{self.api.api_version}/containers/{container}/archive"
+        archive = bytearray()
+        params, headers = {"path": path}, {"Accept-Encoding": "identity"}
+        with self.api.get(url, params=params, headers=headers, stream=True, timeout=self.api.timeout) as response:
+            for chunk in response.iter_content(2**20) if response.ok else ():
+                archive += chunk
+                if len(archive) >= max_bytes:
+                    break
+        return bytes(archive)
+
     def read(self, container: str, path: str) -> bytes | None:
         """Return a file of a container, which need not run."""
         archive = self.archive(container, path)

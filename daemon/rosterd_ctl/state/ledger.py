@@ -106,6 +106,8 @@ class Ledger:
     external: External = field(default_factory=External)
     """All that a Compose file or a release has ever called external. The history forgets definitions."""
     restores: tuple[Restore, ...] = ()
+    seen_notes: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """A digest of each note that a plan has printed, by service."""
 
     @property
     def last_release(self) -> int:

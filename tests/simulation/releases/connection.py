@@ -172,6 +172,9 @@ class FakeEngine(Engine):
             return json.dumps(self.api.machine.balancer.claims()).encode()
         return self.api.read(container, path)
 
+    def start_of_archive(self, container, path, max_bytes):
+        return self.api.image_files(container, path)[:max_bytes]
+
     def execute(self, container, command, _settings=None):
         self.api.use("execute")
         match command:

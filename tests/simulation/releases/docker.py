@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import StrEnum
 from itertools import count
+from pathlib import Path
 
 from docker.errors import APIError, NotFound
 from requests import Response
@@ -284,7 +285,8 @@ class Docker:
     def create_host_config(self, **options):
         return options
 
-    def create_container(self, image, host_config, entrypoint=(), name="", **_options):
+    def create_container(self, image, host_config=None, entrypoint=(), name="", **_options):
+        host_config = host_config or {}
         for mount in host_config.get("mounts", ()):
             if not self.path_of(mount["Source"]).exists():
                 raise _error(400, "bind source path does not exist")
@@ -367,6 +369,16 @@ class Docker:
         if (content := self.read(window, path)) is None:
             raise _error(404, f"no such file: {path}")
         return [archive_of({self.path_of(path).name: content})], {}
+
+    def image_files(self, window, folder):
+        """Return the archive of a folder of a container's image, which has only the `Files` that a test gives it."""
+        files = self._find(window).image.get("Files", {})
+        parent = f"{Path(folder).parent}/".replace("//", "/")
+        inside = {}
+        for path, text in files.items():
+            if path.startswith(f"{folder}/"):
+                inside[path.removeprefix(parent)] = text.encode()
+        return archive_of(inside) if inside else b""
 
     def put_archive(self, window, folder, archive):
         self._find(window)

@@ -140,6 +140,7 @@ def test_missing_restart_policy_is_noted(world):
 
 
 def test_site_with_data_is_told_of_its_unused_host_and_of_snapshots(world):
+    world.services = {"web": world.services["web"] | {"depends_on": {}}}
     assert not is_noted(world, "snapshot")
     world.services["web"]["volumes"] = [volume("media", "/media")]
     assert is_noted(world, "web2", "/media")
