@@ -129,7 +129,7 @@ class Releaser(Change):
         notes += [describe_retired(container, host.name) for host, container in self._session.retired_containers()]
         notes += plan.ended_drains(self._served_before)
         for note in printed_notes.merged(notes, services):
-            print_message(f"note: {note}")
+            print_message(f"note: {note if log.is_enabled() else printed_notes.abridged(note)}")
         if number := len(printed_notes.merged(repeated, services)):
             print_message(f"notes as before: {number}, which --verbose shows")
 

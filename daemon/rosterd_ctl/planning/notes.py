@@ -48,7 +48,8 @@ def unused_host_notes(definitions: Definitions, listed: Sequence[HostState]) -> 
         if site.hosts:
             reasons.append(f"{site.name} has its own x-rosterd.hosts")
         elif data := definitions.project.data_of(site):
-            reasons.append(f"{site.name} stays with its data in {data[0].target}")
+            remedy = " (if it only reads that, add :ro)" if site.writes_only_configuration else ""
+            reasons.append(f"{site.name} stays with its data in {data[0].target}{remedy}")
     reason = ", and ".join(reasons) or "only a site runs on all hosts"
     for host in listed:
         if not any(host in hosts for hosts in definitions.placement.hosts.values()):
@@ -83,7 +84,7 @@ def _could_take_snapshot(definitions: Definitions, site: Service) -> bool:
     """Return whether to suggest `x-rosterd.snapshot`: the site has all the data, and the key would not be refused."""
     if site.kind is not Kind.SITE or site.takes_snapshot or site.order == "start-first":
         return False
-    if definitions.project.services_of_kind(Kind.DATA):
+    if definitions.project.services_of_kind(Kind.DATA) or site.writes_only_configuration:
         return False
     with_key = site.with_options({"snapshot": True})
     project = replace(definitions.project, services=definitions.project.services | {site.name: with_key})

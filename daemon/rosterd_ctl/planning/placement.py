@@ -248,7 +248,8 @@ def _new_path(project: str, mount: Mount, known: Mapping[str, str], host: HostSt
     if mount.has_local_content:
         raise Refused(
             f"{mount.source} has content here, but would be a new, empty folder on {host.name}. If it is only read, "
-            "add :ro to its mounts. If it is data, copy it to that host and mount it by its absolute path. "
+            "add :ro to its mounts. If it is code that also writes there, COPY it into the image, and mount volumes at "
+            "the folders that it writes. If it is data, copy it to that host and mount it by its absolute path. "
             "To begin with an empty one, move it away for this deploy"
         )
     inside = "/".join("_parent" if part == ".." else part for part in parts)

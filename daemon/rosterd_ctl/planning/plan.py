@@ -604,13 +604,13 @@ class Planner:
         """Yield advice, to which the user need not agree."""
         for name, guess in guesses.doubts(self._project):
             if not self._is_current(self._services[name]):
-                yield f"{name} {guess}"
+                yield f"{name}: {guess}"
         for name in sorted(self._request.inactive):
             if any(host.running(name) for host in self._hosts):
-                yield f"{name} runs, and stays as it is: to release it too, give its --profile"
+                yield f"{name}: runs, and stays as it is: to release it too, give its --profile"
         if any(service.kind is Kind.SITE for service in created):
             for job in filter(self._is_init_job, created):
-                yield f"{job.name} may be an init job, and starts before the sites. If it needs one, add a depends_on"
+                yield f"{job.name}: may be an init job, and starts before the sites. If it needs one, add a depends_on"
         yield from notes.service_notes(self._definitions, created, self._history)
         yield from notes.unused_host_notes(
             self._definitions, [host for host in self._hosts if host.url in self._request.urls]

@@ -6,6 +6,7 @@ A note on one service begins with its name and a colon. The ledger has a digest 
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
 
@@ -13,6 +14,8 @@ SeenNotes = Mapping[str, Sequence[str]]
 """Digests, by service."""
 
 _PROJECT: Final = ""
+_SHOWN_NAMES: Final = 5
+_COMMAND_OR_LONG_LIST: Final = re.compile(r"`[^`]*`|(?P<names>[\w.-]+(?:, [\w.-]+){7,})")
 
 
 def merged(notes: Iterable[str], services: Collection[str]) -> list[str]:
@@ -22,6 +25,18 @@ def merged(notes: Iterable[str], services: Collection[str]) -> list[str]:
         service, text = _split(note, services)
         names_by_text.setdefault(text, []).append(service)
     return [f"{', '.join(names)}: {text}" if any(names) else text for text, names in names_by_text.items()]
+
+
+def abridged(note: str) -> str:
+    """Return a note with only the start of each long list of names. What the user is to paste stays whole."""
+
+    def shorten(found: re.Match[str]) -> str:
+        if not found["names"]:
+            return found[0]
+        names = found["names"].split(", ")
+        return f"{', '.join(names[:_SHOWN_NAMES])} and {len(names) - _SHOWN_NAMES} more"
+
+    return _COMMAND_OR_LONG_LIST.sub(shorten, note)
 
 
 def is_seen(note: str, services: Collection[str], seen: SeenNotes) -> bool:

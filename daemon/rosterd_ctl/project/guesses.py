@@ -340,4 +340,6 @@ def data_doubts(project: Project) -> Iterator[tuple[str, str]]:
             remedy = "If it is no database, and may be rolled back, set its x-rosterd.kind: worker"
         else:
             continue
+        if service.writes_only_configuration:
+            remedy = f"If it only reads its mounts, add :ro to them. {remedy}"
         yield service.name, f"counts as data, since {reason}. {remedy}"

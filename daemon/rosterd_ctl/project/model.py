@@ -297,6 +297,13 @@ class Service:
         return str(self.definition.get("deploy", {}).get("update_config", {}).get("order", ""))
 
     @property
+    def writes_only_configuration(self) -> bool:
+        """True if each of its writable mounts is a single file of the checkout, or lies in /etc. It may lack `:ro`."""
+        written = [mount for mount in self.mounts if mount.holds_data]
+        is_configuration = (mount.storage is Storage.SEEDED or mount.target.startswith("/etc/") for mount in written)
+        return bool(written) and all(is_configuration)
+
+    @property
     def stop_first_reason(self) -> str:
         """Why two versions of a site cannot run side by side; empty if they can."""
         networks = self.definition.get("networks", {}).values()
@@ -312,7 +319,10 @@ class Service:
         if self.order == "start-first" or not (written or "container_name" in self.definition):
             return ""
         doubt = f"it may write {written[0]}" if written else "it has a container_name"
-        return f"{doubt} (if two copies may, set deploy.update_config.order: start-first)"
+        remedy = "if two copies may, set deploy.update_config.order: start-first"
+        if self.writes_only_configuration and "container_name" not in self.definition:
+            remedy = "if it only reads its mounts, add :ro to them"
+        return f"{doubt} ({remedy})"
 
     def connects_to(self, other: str) -> bool:
         """Return whether it depends on a service, or has that name as a host in a variable."""

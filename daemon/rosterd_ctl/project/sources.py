@@ -150,7 +150,8 @@ class Sources:
             if "build" in service and Path(service["build"]["context"]).is_relative_to(path):
                 raise Refused(
                     f"the mount {mount.source}:{mount.target} is the build folder of {name}, and would be empty on a "
-                    "host: move that mount into compose.override.yaml, and release the main file with -f"
+                    "host. If it is for development, move that mount into compose.override.yaml, and release the main "
+                    "file with -f. If it is configuration that is only read, add :ro to its mounts"
                 )
 
     def _entries(self, path: Path, name: str) -> Iterator[Entry]:

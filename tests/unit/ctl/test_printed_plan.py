@@ -5,6 +5,7 @@ from contextlib import closing
 import pytest
 
 from rosterd_ctl import log
+from rosterd_ctl.planning.printed_notes import abridged
 from tests.simulation.releases.world import UPLOADS, World
 
 TABLE = "SERVICE"
@@ -96,3 +97,21 @@ def test_snapshot_is_suggested_only_without_a_database(world):
     assert not numbers_of("snapshot", release(world, is_dry_run=True))
     world.services = {"web": world.services["web"] | {"depends_on": {}}}
     assert numbers_of("snapshot", release(world, is_dry_run=True))
+
+
+def test_long_list_is_abridged_but_not_a_line_to_paste():
+    names = ", ".join(f"v{number}" for number in range(9))
+    assert abridged(f"unset: {names}: add `data: [{names}]`") == (
+        f"unset: v0, v1, v2, v3, v4 and 4 more: add `data: [{names}]`"
+    )
+
+
+@pytest.mark.parametrize(("target", "is_offered"), [("/etc/caddy", True), ("/data", False)])
+def test_read_only_is_offered_where_it_ends_a_pause(world, target, is_offered):
+    world.services["web"]["volumes"] = [UPLOADS | {"target": target}]
+    release(world)
+    lines = release(world, is_dry_run=True)
+    [row] = numbers_of("stop first", lines)
+    assert (":ro" in lines[row]) is is_offered
+    world.services["web"]["volumes"][0]["read_only"] = True
+    assert not numbers_of("stop first", release(world, is_dry_run=True))
