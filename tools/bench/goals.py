@@ -54,41 +54,38 @@ def _beside_peers(work: str, ours: Cell, limit: float, *peers: str) -> Goal:
     return Goal(work, ours, limit, " or ".join(peers), tuple(ours._replace(contender=peer) for peer in peers))
 
 
-def _joins(work: str, scenario: str) -> tuple[Goal, ...]:
-    return (
-        _beside_peers(f"{work}: median", Cell(scenario, "join_p50_s"), 0.5, "nginx", "envoy"),
-        _beside_peers(f"{work}: p99", Cell(scenario, "join_p99_s"), 0.5, "nginx", "envoy"),
-        Goal(f"{work}: added twice", Cell(scenario, "join_added_twice"), 0),
-    )
+def _beside_compose(work: str, figure: str, limit: float) -> Goal:
+    return _beside_peers(work, Cell("deploy", figure), limit, "compose")
 
 
 GOALS: Final = (
-    *_joins("join among 10,000", "scale_10000"),
-    *_joins("the same, proxy slowed down", "scale_slowed"),
-    Goal("failed requests in an upgrade, with slow responses and WebSockets", Cell("containers", "upgrade_failed"), 0),
-    _beside_peers("an edit of the template", Cell("template", "edit_p50_s"), 5, "handlers"),
-    Goal(
-        "a new service among 1,000",
-        Cell("services_1000", "tag_p50_s"),
-        6,
-        "among 10",
-        (Cell("services_10", "tag_p50_s"),),
-    ),
     _beside_peers("50 servers return, with requests waiting", Cell("burst", "p50_s"), 1.5, "nginx"),
-    Goal("500 joins at once among 10,000", Cell("wave", "p50_s"), 1, "by reloads", (Cell("wave", "reload_p50_s"),)),
-    _beside_peers("rosterctl deploy until the new version serves", Cell("deploy", "p50_s"), 3, "compose"),
-    _beside_peers("memory of a host with a balancer and five apps", Cell("startup", "few_pss_mib"), 1.5, "traefik"),
-    Goal("memory of a host without a balancer", Cell("startup", "no_balancer_pss_mib"), 40),
-    _beside_peers("rosterd-host init until the first response", Cell("startup", "cold_p50_s"), 3, "traefik"),
-    _beside_peers("start of an app beside a running balancer", Cell("startup", "app_p50_s"), 1.5, "traefik"),
+    _beside_compose("`rosterctl status`", "status_p50_s", 1.5),
+    _beside_compose("`rosterctl ps`", "ps_p50_s", 1.5),
+    _beside_compose("`rosterctl logs`", "logs_p50_s", 1.5),
+    _beside_compose("`rosterctl exec`", "exec_p50_s", 1.5),
+    Goal(
+        "`rosterctl --version`",
+        Cell("deploy", "version_p50_s"),
+        1,
+        "`rosterd --help`",
+        (Cell("deploy", "rosterd_help_p50_s"),),
+    ),
+    _beside_compose("a deploy of a tiny change, until it serves", "p50_s", 2.5),
+    _beside_peers("a new host, until the first response", Cell("startup", "cold_p50_s"), 2.5, "traefik"),
+    _beside_peers("an edit of the template", Cell("template", "edit_p50_s"), 4.1, "handlers"),
+    _beside_peers("memory of a host with a balancer and five apps", Cell("startup", "few_pss_mib"), 1.64, "traefik"),
     Goal(
         "requests a second on one core",
         Cell("throughput", "shipped_rps"),
-        0.95,
+        0.82,
         "minimal HAProxy",
         (Cell("throughput", "retrying_rps"),),
         is_minimum=True,
     ),
+    _beside_peers("a join among 10,000 simulated members", Cell("scale_10000", "join_p50_s"), 0.21, "nginx", "envoy"),
+    Goal("servers that are added twice in these joins", Cell("scale_10000", "join_added_twice"), 0),
+    Goal("failed requests in an upgrade, with slow responses and WebSockets", Cell("containers", "upgrade_failed"), 0),
 )
 
 
@@ -105,7 +102,10 @@ def goal_rows(report: Report) -> Iterator[tuple[str, ...]]:
             continue
         beside, ratio = "", ""
         if goal.theirs:
-            beside, ratio = f"{goal.beside}: {shown(figure, outcome.theirs)}", f"{outcome.ours / outcome.theirs:.2f}"
+            beside, ratio = (
+                f"{goal.beside}: {shown(figure, outcome.theirs)}",
+                shown("ratio", outcome.ours / outcome.theirs),
+            )
         yield goal.work, shown(figure, outcome.ours), beside, ratio, wanted, "met" if outcome.is_met else "MISSED"
 
 

@@ -9,6 +9,7 @@ import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from tools.bench.goals import goal_rows
 from tools.bench.machine import ABOUT
 from tools.bench.report import Cell, Report, shown
 
@@ -32,14 +33,26 @@ COMPARISONS: Final = (
         "A time runs from the command to the first response, and includes the start of the application. The memory is "
         "that of all containers except the applications.",
         (
-            ("start the balancer and one app", "startup", "cold_p50_s"),
+            ("the README's quick start: `rosterctl setup`, and the first deploy", "startup", "quick_start_p50_s"),
+            ("start the balancer and one app, by the script `rosterd-host`", "startup", "cold_p50_s"),
             ("start one more app", "startup", "app_p50_s"),
-            ("release a tiny changed build over ssh (Compose: until it returns)", "deploy", "p50_s"),
             ("memory with 5 apps", "startup", "few_pss_mib"),
             ("memory with 5 apps, on a host without a balancer", "startup", "no_balancer_pss_mib"),
             ("memory with 50 apps", "startup", "many_pss_mib"),
             ("memory with 5 apps, without program files", "startup", "few_anon_mib"),
             ("memory with 50 apps, without program files", "startup", "many_anon_mib"),
+        ),
+    ),
+    Comparison(
+        "Commands over ssh",
+        "A release is timed until the new version serves, and Compose until it returns.",
+        (
+            ("release a build with a tiny change", "deploy", "p50_s"),
+            ("the same with an image of 500 MB", "deploy", "large_p50_s"),
+            ("`status` (Compose: `ps`)", "deploy", "status_p50_s"),
+            ("`ps`", "deploy", "ps_p50_s"),
+            ("`logs`", "deploy", "logs_p50_s"),
+            ("`exec`", "deploy", "exec_p50_s"),
         ),
     ),
     Comparison(
@@ -134,6 +147,7 @@ _PROXIES: Final = {
 }
 _LOADS: Final = {"throughput": "requests", "tls_requests": "requests over TLS", "tls_handshakes": "TLS handshakes"}
 _THROUGHPUT: Final = "The rates are per second, and higher is better. In brackets is the proxy's CPU time for each."
+_GOALS: Final = "These are the project's own goals, which `make bench` judges on any machine."
 
 
 def published() -> Report:
@@ -159,6 +173,7 @@ def markdown(report: Report) -> str:
     )
     parts = [(title, introduction, _comparison(report, rows)) for title, introduction, rows in COMPARISONS]
     parts.append(("Throughput on one core", _THROUGHPUT, _throughput(report)))
+    parts.append(("Goals", _GOALS, _table(["", "rosterd", "beside it", "ratio", "goal", ""], goal_rows(report))))
     lines = ["", run, ""]
     for title, introduction, table in parts:
         if table:
