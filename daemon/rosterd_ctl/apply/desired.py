@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 
+from rosterd_ctl.project.kinds import has_route
 from rosterd_ctl.project.model import Kind, Project, Service
 from rosterd_ctl.project.units import proxies_of, sites_of
 from rosterd_ctl.remote.running import Container, HostState
@@ -46,6 +47,8 @@ class DesiredService:
     """Two versions must not run side by side."""
     is_given_up: bool = False
     """The release has passed without it."""
+    is_routed_data: bool = False
+    """It is data, and yet the balancers have to serve it."""
 
     def accepts(self, release: int | None) -> bool:
         """Return whether the containers of a release are the right ones. None stands for plain Compose."""
@@ -158,6 +161,7 @@ def _desired_service(
         replicas={} if is_migration else _by_host(before),
         before=before,
         is_exclusive=service.kind is not Kind.SITE or bool(service.stop_first_reason),
+        is_routed_data=_is_routed_data(service),
     )
     if name not in release.hosts:
         return untouched
@@ -191,6 +195,10 @@ def _has_switched_back(old: DesiredService, new: DesiredService, attempt: Attemp
     return old.kind is Kind.SITE and runs_only_old and not is_roll_forward
 
 
+def _is_routed_data(service: Service) -> bool:
+    return service.kind is Kind.DATA and has_route(service.labels)
+
+
 def _by_host(replicas: Sequence[Replica]) -> Mapping[str, int]:
     return Counter(replica.host for replica in replicas)
 
@@ -211,7 +219,8 @@ def unchanged_state(project: Project, hosts: Sequence[HostState]) -> list[Desire
     services = []
     for name, service in project.services.items():
         replicas = {host.name: len(host.running(name)) for host in hosts if host.running(name)}
-        services.append(DesiredService(name, service.kind, number=0, version=Version.ANY, replicas=replicas))
+        desired = DesiredService(name, service.kind, number=0, version=Version.ANY, replicas=replicas)
+        services.append(replace(desired, is_routed_data=_is_routed_data(service)))
     return services
 
 

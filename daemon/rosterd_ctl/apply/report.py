@@ -35,7 +35,7 @@ def report_release(release: Release, plan: Plan, result: Result, duration_s: flo
         raise CtlError(_last_line(title, result))
 
     _print_warnings(result)
-    for site in plan.result.services_of_kind(Kind.SITE):
+    for site in (*plan.result.services_of_kind(Kind.SITE), *plan.result.services_of_kind(Kind.DATA)):
         if result.observed and (urls := result.observed.serving.urls_of(site.name)):
             print_message(f"{site.name}: {' '.join(urls)}")
         if result.observed and (cause := result.observed.serving.closed_reason(site.name)):

@@ -92,7 +92,7 @@ class Observation:
         running = self.running(desired)
         for host, container in running:
             yield from _crashes(container, host)
-        if running and desired.kind is Kind.SITE:
+        if running and (desired.kind is Kind.SITE or desired.is_routed_data):
             yield from self._unserved(desired)
         yield from self._wrong_versions(desired)
         if desired.kind is not Kind.SITE:

@@ -109,6 +109,7 @@ class Source:
     volumes: dict
     networks: dict = field(default_factory=dict)
     images: dict = field(default_factory=dict)
+    data: list | None = None
 
     @property
     def external(self):
@@ -267,6 +268,8 @@ class World:
         source = self.source
         written = {"name": source.name, "services": self.services, "volumes": source.volumes}
         written["networks"] = source.networks
+        if source.data is not None:
+            written["x-rosterd"] = {"data": source.data}
         config, images = deepcopy(written), {}
         for name, service in config["services"].items():
             image = service["image"]

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from rosterd_ctl.apply.operations.base import Operation, Trial
 from rosterd_ctl.apply.operations.handover import Handover
+from rosterd_ctl.console import print_message
 from rosterd_ctl.planning.plan import Action, Step
+from rosterd_ctl.waiting import wait_until
 
 
 class Worker(Operation):
@@ -36,3 +40,21 @@ class Worker(Operation):
 
     def commit(self) -> None:
         self._handover.commit()
+
+    def await_ready(self, services: Collection[str]) -> None:
+        """Also wait for the end of a job among these services. It may be a migration that the file does not declare."""
+        super().await_ready(services)
+        if self.name not in services or not self._trial.records.history.is_job(self.name):
+            return
+
+        def has_ended() -> bool:
+            self._trial.check_sites()
+            self.require_alive()
+            return all(container.has_completed for _, container in self.containers.inspect_new())
+
+        if has_ended():
+            return
+        print_message(f"{self.name}: waiting for its end")
+        limit_s = self._trial.start_limit_s(self.containers)
+        if not wait_until(has_ended, limit_s=limit_s):
+            print_message(f"{self.name}: going on after {limit_s:g} s. To wait longer, set x-rosterd.kind: migration")
