@@ -178,6 +178,8 @@ class Answer:
     commands: tuple[Command, ...] = ()
     exit_code: int | None = None
     aftermath: Aftermath = Aftermath()
+    may_probe: bool | None = None
+    """The containers that are starting pass the balancers' health checks. None from a balancer before 0.7.0."""
 
 
 Message = Report | Renew | Cancel | Progress | Answer

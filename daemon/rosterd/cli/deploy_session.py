@@ -15,7 +15,7 @@ from rosterd.cli.deploy import Driver, begin_now
 from rosterd.errors import SerfError
 from rosterd.escaping import escaped
 from rosterd.releases.deploy import Decision
-from rosterd.releases.deploy_state import OF_PROJECT, state_in, token_of
+from rosterd.releases.deploy_state import OF_PROJECT, answer_for, state_in
 from rosterd_node.deploy_protocol import Answer, Cancel, Message, Progress, Renew, Report, line_of, message_in
 
 SILENCE_S: Final = 300.0
@@ -87,8 +87,7 @@ async def _answer(driver: Driver, report: Report) -> None:
             _send(Progress(report.site, escaped(text)))
 
     decision = await driver.step(report.engines, show)
-    deploy = decision.deploy
-    _send(Answer(report.site, token_of(deploy), decision.commands, decision.exit_code, deploy.aftermath))
+    _send(answer_for(report.site, decision))
 
 
 async def _renew(driver: Driver) -> None:

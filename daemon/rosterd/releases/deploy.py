@@ -265,6 +265,8 @@ class Decision:
     commands: tuple[Command, ...] = ()
     exit_code: int | None = None
     summary: Summary | None = None
+    may_probe: bool = False
+    """Only a HEALTHCHECK is awaited, so the client may run it."""
 
     def with_summary(self, summary: Summary | None) -> Decision:
         return replace(self, summary=summary)
@@ -512,7 +514,7 @@ def _await(deploy: Deploy, facts: Facts) -> Decision:
     if not strangers and facts.identities_of(deploy.new) != deploy.switch.new:
         return Decision(replace(deploy, switch=replace(deploy.switch, new=facts.identities_of(deploy.new))))
     if _awaits_only_healthcheck(facts, new) and not facts.are_engines_fresh:
-        return Decision(deploy, commands=(LOOK,))
+        return Decision(deploy, commands=(LOOK,), may_probe=True)
     problems = _why_not_up(deploy, facts, new)
     if not problems:
         return Decision(replace(deploy, aftermath=Aftermath(new_serves=True)).at(DeployStep.TRY, facts.now))
@@ -780,7 +782,7 @@ def _resume(deploy: Deploy, facts: Facts) -> Decision:
     if deploy.switch.holds_requests and all(container.health != STARTING for container in alive):
         return Decision(replace(deploy, switch=replace(deploy.switch, holds_requests=False)))
     if _awaits_only_healthcheck(facts, alive) and not facts.are_engines_fresh:
-        return Decision(deploy, commands=(LOOK,))
+        return Decision(deploy, commands=(LOOK,), may_probe=True)
     if not deploy.switch.holds_requests and not _awaits_old(deploy, facts):
         served = replace(deploy, pause=deploy.pause and deploy.pause.ended(facts.now), paths=_paths_of(deploy, old[0]))
         return Decision(served.at(DeployStep.RETRY_OLD, facts.now))

@@ -14,10 +14,10 @@ from typing import Final
 
 from pydantic import TypeAdapter
 
-from rosterd.releases.deploy import Deploy, Options, Terms, begin
+from rosterd.releases.deploy import Decision, Deploy, Options, Terms, begin
 from rosterd.releases.deploy_query import MAX_NAME, MAX_OWNER
 from rosterd.releases.switch import MAX_CLOSED, Switch, mark_of
-from rosterd_node.deploy_protocol import Request
+from rosterd_node.deploy_protocol import Answer, Request
 
 OF_SERVICE: Final = Terms()
 OF_PROJECT: Final = Terms(needs_old=False, awaits_approval=True, hosts_are_named="in x-rosterd.hosts")
@@ -54,6 +54,19 @@ def first_state(request: Request, terms: Terms, switch_id: str, holder: str, now
         admits=request.admits,
     )
     return begin(options, now)
+
+
+def answer_for(site: int, decision: Decision) -> Answer:
+    """Return a decision as a message to the client. `site` is the deploy's number on the connection."""
+    deploy = decision.deploy
+    return Answer(
+        site=site,
+        state=token_of(deploy),
+        commands=decision.commands,
+        exit_code=decision.exit_code,
+        aftermath=deploy.aftermath,
+        may_probe=decision.may_probe,
+    )
 
 
 def token_of(deploy: Deploy) -> str:

@@ -12,8 +12,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
+from docker.errors import NotFound
+
 from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.apply.desired import DesiredService, Version, desired_state
+from rosterd_ctl.apply.diagnosis import warn_if_killed
 from rosterd_ctl.apply.migration import running_migrations
 from rosterd_ctl.apply.result import Result, Setbacks
 from rosterd_ctl.apply.verify import STEADY_S, Fault, Observation
@@ -37,6 +40,7 @@ from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import read_host_state, refreshed
 from rosterd_ctl.transfer.artifacts import Artifacts
 from rosterd_ctl.waiting import wait_until
+from rosterd_node.lock.swap import stop
 
 POLL_S: Final = 1.0
 GRACE_S: Final = 1.5 * STEADY_S
@@ -206,7 +210,10 @@ class Convergence:
         return observed
 
     def _probe_sites(self, states: Sequence[HostState], probes: Probes) -> None:
-        """Run the HEALTHCHECK of the sites that are starting, since they get no request until it has passed."""
+        """Run the HEALTHCHECK of the sites that are starting, since they get no request until it has passed.
+
+        No balancer checks them before that, so the probes wait only until they accept connections.
+        """
         sites = [desired for desired in self._desired if desired.kind is Kind.SITE]
         for site in sites:
             for state in states:
@@ -239,7 +246,12 @@ class Convergence:
     def _remove(self, containers: Sequence[tuple[HostState, Container]]) -> None:
         def remove(placed: tuple[HostState, Container]) -> None:
             state, container = placed
-            self._locks[state.name].host.remove(container.id)
+            host = self._locks[state.name].host
+            if container.is_running:
+                with contextlib.suppress(NotFound):
+                    stop(host.engine.api, container.id)
+                warn_if_killed(host, container.id)
+            host.remove(container.id)
 
         in_parallel(remove, containers)
 

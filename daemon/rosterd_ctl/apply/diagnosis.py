@@ -1,13 +1,17 @@
-"""What is shown of a container that has failed, before the undo removes it."""
+"""What is shown of a container that has failed or was killed, before it is removed."""
 
 from __future__ import annotations
 
 from typing import Final
 
+from rosterd_ctl.console import print_message
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import parse_container
+from rosterd_node.lock.swap import DEFAULT_STOP_S
 
 HEALTHCHECK_LINES: Final = 10
+KILLED: Final = 137
+"""The exit code after SIGKILL."""
 
 
 def last_output(host: Host, container_id: str) -> str:
@@ -17,3 +21,18 @@ def last_output(host: Host, container_id: str) -> str:
         output = parse_container(inspected).health_output.splitlines()
         lines += [f"  HEALTHCHECK: {line}" for line in output[-HEALTHCHECK_LINES:]]
     return "\n".join(lines)
+
+
+def warn_if_killed(host: Host, container_id: str) -> None:
+    """Warn if Docker has killed a container that was just stopped, since that may have cut a job short."""
+    inspected = host.engine.container(container_id)
+    if not inspected or inspected["State"]["ExitCode"] != KILLED or inspected["State"].get("OOMKilled"):
+        return
+    config, container = inspected["Config"], parse_container(inspected)
+    if config.get("StopSignal", "").upper().removeprefix("SIG") in ("KILL", "9"):
+        return
+    print_message(
+        f"warning: {container.service}: {container.name} on {host.name} was killed, since it had not ended "
+        f"{config.get('StopTimeout', DEFAULT_STOP_S)} s after its stop signal. "
+        "If it needs longer to finish its work, raise stop_grace_period"
+    )

@@ -69,6 +69,8 @@ class SiteSwitch(threading.Thread):
             admits=stops_first,
         )
         self._probes = Probes(lists_early=True)
+        self._may_probe: bool | None = False
+        """The balancer's word that its health checks pass. An older one gives none."""
         self._is_holding = False
         """The balancers hold the requests of a site that was stopped, so each second counts."""
         self._is_admitted = False
@@ -127,6 +129,7 @@ class SiteSwitch(threading.Thread):
         """Send one report, and execute the commands of its answer. `number` is the site's on the connection."""
         answer = self._context.deploys.request(lambda: self._report(number), self._print, self._context.judging.wait_s)
         self._state = answer.state
+        self._may_probe = answer.may_probe
         self.aftermath = answer.aftermath
         self._has_command_failed = False
         with self._renewing(number):
@@ -213,7 +216,7 @@ class SiteSwitch(threading.Thread):
         try:
             containers = host.containers(self._context.project, self.name)
             if self._is_holding:
-                containers = [self._probes.checked(host.engine, container) for container in containers]
+                containers = [self._probes.checked(host.engine, each, is_up=self._may_probe) for each in containers]
         except FAILURES as error:
             log.ignored_error("the balancer is told that the host is lost", error)
             return None

@@ -8,14 +8,14 @@ from functools import partial
 from itertools import count
 
 from rosterd.releases.deploy import LOOK, Deploy, DeployStep, Facts, advance, paths_to_try
-from rosterd.releases.deploy_state import OF_PROJECT, first_state, state_in, token_of
+from rosterd.releases.deploy_state import OF_PROJECT, answer_for, first_state, state_in
 from rosterd.releases.findings import Notes, Worse
 from rosterd.releases.rehearsal import Tried
 from rosterd.releases.standing import HOLD_S, Conflict, Standing, is_superseded
 from rosterd.releases.switch import ON_TRIAL, Phase, Side, Switch, idle_side
 from rosterd.releases.verdict import Verdict
 from rosterd_ctl.remote.running import PROJECT
-from rosterd_node.deploy_protocol import ID_LENGTH, Answer, Cancel, Progress, Report, line_of, message_in
+from rosterd_node.deploy_protocol import ID_LENGTH, Cancel, Progress, Report, line_of, message_in
 from rosterd_node.hosts.listing import COMPOSE, HOST, LIST_PORT, RETIRED
 from rosterd_node.tags import CONTAINER
 from tests.simulation.releases.docker import Behaviour, Container
@@ -221,8 +221,8 @@ class Balancer:
                 pipe.write(line_of(Progress(report.site, text)).decode())
             is_waiting = decision.deploy == before
             if decision.commands or decision.exit_code is not None or (is_waiting and self._scheduler.now >= look_at):
-                answer = Answer(report.site, token_of(driver.deploy), decision.commands or (LOOK,), decision.exit_code)
-                pipe.write(line_of(replace(answer, aftermath=driver.deploy.aftermath)).decode())
+                answer = answer_for(report.site, replace(decision, commands=decision.commands or (LOOK,)))
+                pipe.write(line_of(answer).decode())
                 driver.is_busy = False
                 return
             if is_waiting:

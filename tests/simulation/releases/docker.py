@@ -34,6 +34,7 @@ class Behaviour(StrEnum):
     CRASHES = "crashes"
     FAILS_CHECKS = "fails its checks"
     FAILS_REQUESTS = "fails requests"
+    IGNORES_STOP = "ignores its stop signal"
 
 
 @dataclass(eq=False)
@@ -321,7 +322,7 @@ class Docker:
         container = self._find(reference)
         if container.is_running:
             container.is_stopped_by_hand = True
-            container.end(container.exit_code)
+            container.end(137 if container.behaviour is Behaviour.IGNORES_STOP else container.exit_code)
 
     def update_container(self, reference, restart_policy):
         self._find(reference).policy = restart_policy["Name"]

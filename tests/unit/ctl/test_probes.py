@@ -13,6 +13,7 @@ from rosterd_ctl.remote.running import Container, parse_healthcheck
 from rosterd_node.deploy_protocol import Judging
 from rosterd_node.registrar.containers import LIST_NOW
 from rosterd_node.registrar.engine import Engine
+from tests.unit.ctl.test_proxied_releases import IDLE, ON_PORT
 
 SECOND = 10**9
 
@@ -43,10 +44,28 @@ class Api:
 )
 def test_only_a_probe_that_passes_in_time_counts_and_only_for_that_start(exit_code, timeout, health):
     probes, engine, container = Probes(), SimpleNamespace(api=Api(exit_code)), starting(Timeout=timeout)
-    assert [probes.checked(engine, container).health for _ in range(2)] == ["starting", health]
+    assert [probes.checked(engine, container, is_up=True).health for _ in range(2)] == ["starting", health]
     assert any(LIST_NOW in event["Action"] for event in engine.api.events) is (health == "healthy")
     assert engine.api.started[0] == ["/bin/sh", "-c", "probe"]
-    assert probes.checked(engine, replace(container, started_at=1)).health == "starting"
+    assert probes.checked(engine, replace(container, started_at=1), is_up=True).health == "starting"
+
+
+@pytest.mark.parametrize(
+    ("is_up", "tables", "restarts", "is_probed"),
+    [
+        (True, IDLE, 0, True),
+        (False, IDLE + ON_PORT, 0, False),
+        (None, IDLE, 0, False),
+        (None, IDLE + ON_PORT, 0, True),
+        (None, IDLE + ON_PORT, 1, False),
+        (None, "no such program: cat", 0, True),
+    ],
+    ids=["checked", "fails the check", "closed", "listens", "has crashed", "cannot tell"],
+)
+def test_a_probe_needs_a_sign_that_the_container_is_up(is_up, tables, restarts, is_probed):
+    engine = SimpleNamespace(api=Api(1), execute=lambda *_: (0, tables, ""))
+    Probes().checked(engine, replace(starting(), restarts=restarts), is_up=is_up)
+    assert bool(engine.api.started) is is_probed
 
 
 @pytest.mark.parametrize(
@@ -54,7 +73,7 @@ def test_only_a_probe_that_passes_in_time_counts_and_only_for_that_start(exit_co
 )
 def test_registrar_lists_a_container_early_only_on_request_and_once(is_asked, later, listed):
     api, registrar = Api(1), Engine(None)
-    Probes(lists_early=is_asked).checked(SimpleNamespace(api=api), starting())
+    Probes(lists_early=is_asked).checked(SimpleNamespace(api=api), starting(), is_up=False)
     registrar.follow([*api.events, *({"Actor": {"ID": "c1"}, "Action": action} for action in later)], lambda: None)
     assert registrar.listed_early == listed
 

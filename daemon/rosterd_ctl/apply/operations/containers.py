@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping, Sequence
 
-from rosterd_ctl.apply.diagnosis import last_output
+from rosterd_ctl.apply.diagnosis import last_output, warn_if_killed
 from rosterd_ctl.apply.verify import STEADY_S
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
@@ -88,7 +88,12 @@ class ServiceContainers:
         in_parallel(self.start_old_on, self._locks)
 
     def stop_old(self) -> None:
-        in_parallel(lambda lock: self.swaps[lock].stop_old(lock.host.engine.api), self._locks)
+        def stop_on(lock: Lock) -> None:
+            self.swaps[lock].stop_old(lock.host.engine.api)
+            for container_id in self.swaps[lock].old:
+                warn_if_killed(lock.host, container_id)
+
+        in_parallel(stop_on, self._locks)
 
     def start_old_on(self, lock: Lock) -> None:
         self.swaps[lock].start_old(lock.host.engine.api)
@@ -104,8 +109,19 @@ class ServiceContainers:
                 found.append((lock.host, parse_container(inspected)))
         return found
 
-    def is_ready(self, probes: Probes | None = None) -> bool:
-        """Return whether all have passed their HEALTHCHECK. Raises CtlError if one has died."""
+    def inspect_old(self) -> list[tuple[Host, Container]]:
+        """Return each old container that still exists."""
+        found = []
+        for lock, swap in self.swaps.items():
+            inspections = filter(None, map(lock.host.engine.container, swap.old))
+            found += [(lock.host, parse_container(inspected)) for inspected in inspections]
+        return found
+
+    def is_ready(self, probes: Probes | None = None, *, is_up: bool | None = None) -> bool:
+        """Return whether all have passed their HEALTHCHECK. Raises CtlError if one has died.
+
+        `is_up` is for the `probes`.
+        """
         is_ready = True
         for host, container in self.inspect_new():
             is_finished_job = container.has_completed and not self.has_old
@@ -115,7 +131,7 @@ class ServiceContainers:
                 raise self._failure(host, container, "has ended after its start")
             if container.health == "unhealthy":
                 raise self._failure(host, container, "fails its HEALTHCHECK")
-            checked = probes.checked(host.engine, container) if probes else container
+            checked = probes.checked(host.engine, container, is_up=is_up) if probes else container
             if checked.health == "starting":
                 is_ready = False
         return is_ready

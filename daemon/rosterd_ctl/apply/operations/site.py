@@ -39,6 +39,8 @@ class Site(Operation):
         self._apps = [ServiceContainers(project, app, locks) for app in step.apps]
         self._listening_apps: list[ServiceContainers] = []
         """The apps whose old version accepts connections. Any other may never do so."""
+        self._background_apps: list[ServiceContainers] = []
+        """The apps whose old version is healthy without accepting any, so that a probe need not wait for that."""
         self._upstream_sites = [site for site in earlier if site.is_behind(self.name)]
         self._handover = Handover(project, self.parts, locks)
         self._snapshot: SiteSnapshot | None = None
@@ -91,6 +93,8 @@ class Site(Operation):
             app.create(self._trial.documents)
             if _old_version_listens(app):
                 self._listening_apps.append(app)
+            elif any(container.health == "healthy" for _, container in app.inspect_old()):
+                self._background_apps.append(app)
         self.containers.create(self._trial.documents)
         self._record_new()
 
@@ -185,13 +189,12 @@ class Site(Operation):
 
     def _awaited_from(self, app: ServiceContainers) -> str:
         """Return what a new app has yet to do; empty if it is ready. Raises CtlError if it has died."""
-        if not app.is_ready(self._probes):
-            return f"the HEALTHCHECK of {app.name}"
+        is_healthy = app.is_ready(self._probes, is_up=True if app in self._background_apps else None)
         if app in self._listening_apps:
             for host, container in app.inspect_new():
                 if listens(host.engine, container.id) is False:
                     return f"{app.name} to accept connections"
-        return ""
+        return "" if is_healthy else f"the HEALTHCHECK of {app.name}"
 
     def _print_app_logs(self) -> None:
         """Print the log of each app that has not shown it yet, since a proxy's own log seldom has the cause."""
