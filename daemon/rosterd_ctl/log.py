@@ -127,6 +127,11 @@ def ssh(url: str, purpose: LiteralString) -> Iterator[Outcome]:
         yield outcome
 
 
+def loading() -> contextlib.AbstractContextManager[Outcome]:
+    """Log the loading of rosterctl's own code."""
+    return _step("modules.loaded", "", "code")
+
+
 def engine_call(url: str, method: str | None, path: str) -> contextlib.AbstractContextManager[Outcome]:
     """Log a request to an engine's API."""
     return _step("engine.call", url, "status", call=f"{_known(method, _METHODS)} {_route(path)}")

@@ -1,7 +1,16 @@
-"""The command line of `rosterctl`."""
+"""The command line of `rosterctl`.
+
+Loading the code that does the work takes longer than a login. So one rule holds in this package: at its top, a module
+imports only what declares the commands. The function that needs anything else imports it, and a command does that
+inside its session, by which time the login is done. The other packages import at the top, as usual.
+"""
+
+# ruff: noqa: PLC0415  late imports: see the package's docstring
 
 from __future__ import annotations
 
+import atexit
+import gc
 import sys
 from typing import Final
 
@@ -11,11 +20,13 @@ from rosterd_ctl import log
 from rosterd_ctl.cli import containers, down, hosts, logs, passthrough, releases
 from rosterd_ctl.cli.options import project_options
 from rosterd_ctl.cli.passthrough import BALANCER_COMMANDS, HOST_COMMANDS
+from rosterd_ctl.cli.stdout import check_writes
 from rosterd_ctl.cli.verbose import protect_values
 from rosterd_ctl.console import interrupt_on_signals, print_message
 from rosterd_ctl.errors import CtlError
-from rosterd_ctl.output import check_writes
-from rosterd_ctl.remote.engine import ALL_FAILURES, describe_error
+
+_MIN_OBJECTS: Final = 100_000
+"""Garbage is collected after so many new objects. Most of them belong to modules, and stay."""
 
 COMMANDS: Final = (
     hosts.setup,
@@ -61,13 +72,17 @@ def app() -> None:
 
 
 def main() -> None:
+    gc.set_threshold(_MIN_OBJECTS)
+    atexit.register(gc.freeze)  # else Python spends its last collections on every object of every module
     interrupt_on_signals()
     check_writes()
     try:
         app(prog_name="rosterctl")
-    except ALL_FAILURES as error:
+    except Exception as error:
+        from rosterd_ctl.remote.engine import ALL_FAILURES, describe_error
+
+        if not isinstance(error, ALL_FAILURES):
+            log.reported_error(error)
+            raise
         print_message(f"rosterctl: {describe_error(error)}")
         sys.exit(error.exit_code if isinstance(error, CtlError) else 1)
-    except Exception as error:
-        log.reported_error(error)
-        raise

@@ -1,5 +1,7 @@
 """The help of a command that another program carries out, made from that program's own declarations."""
 
+# ruff: noqa: PLC0415  late imports: see the package's docstring
+
 from __future__ import annotations
 
 import copy
@@ -9,9 +11,6 @@ from collections.abc import Sequence
 from typing import Final
 
 import click
-
-from rosterd_ctl.cluster.script import SCRIPT
-from rosterd_ctl.cluster.settings import LOCAL
 
 _USAGE_LINE: Final = re.compile(r"^  (\S.*?)  +(\S.*)$", re.MULTILINE)
 _NOTES: Final = {
@@ -38,7 +37,7 @@ def balancer_help(context: click.Context, arguments: Sequence[str]) -> str:
 
 def described(own: click.Command) -> click.Command:
     """Return the balancer's command as a user of rosterctl types it. It is only for reading."""
-    from rosterd.cli.commands import app  # noqa: PLC0415  only the help needs it, and it needs only click
+    from rosterd.cli.commands import app  # it needs only click
 
     name = str(own.name)
     command = _respelled(app.commands[name], _options_of(own))
@@ -68,6 +67,8 @@ def _options_of(command: click.Command) -> list[click.Option]:
 
 
 def host_help(context: click.Context) -> str:
+    from rosterd_ctl.cluster.settings import LOCAL
+
     name, usage = str(context.command.name), usage_of_script()
     form, meaning = usage[name]
     rows = []
@@ -89,6 +90,8 @@ def host_help(context: click.Context) -> str:
 
 def usage_of_script() -> dict[str, tuple[str, str]]:
     """Return the form and the meaning of each command and option of `rosterd-host`, by its first word."""
+    from rosterd_ctl.cluster.script import SCRIPT
+
     usage = SCRIPT.read_text(encoding="utf-8").partition("usage: ")[2].partition("\nEND\n")[0]
     return {form.split()[0]: (form, meaning) for form, meaning in _USAGE_LINE.findall(usage)}
 

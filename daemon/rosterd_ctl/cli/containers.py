@@ -1,20 +1,23 @@
 """The commands that list a project's containers, and run something in one."""
 
+# ruff: noqa: PLC0415  late imports: see the package's docstring
+
 from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
 from rosterd_ctl.cli import declaration
 from rosterd_ctl.cli.declaration import current_session
 from rosterd_ctl.cli.options import Command
-from rosterd_ctl.commands import exec as exec_command
-from rosterd_ctl.commands import ps as ps_command
+from rosterd_ctl.commands import needs
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.remote.execs import Settings
+
+if TYPE_CHECKING:
+    from rosterd_ctl.commands.exec import Call
 
 _COMMAND_IS_THE_REST: Final = {"allow_interspersed_args": False}
 
@@ -34,29 +37,27 @@ def _call_options(command: Command) -> Command:
     return command
 
 
-def _call(
-    *,
-    service: str,
-    command: Sequence[str],
-    variables: Sequence[str],
-    no_tty: bool,
-    tty: bool,
-    detach: bool,
-    **further_settings: Any,  # noqa: ANN401
-) -> exec_command.Call:
+def _checked(*, variables: Sequence[str], no_tty: bool, tty: bool, **others: Any) -> dict[str, Any]:  # noqa: ANN401
+    """Return the arguments for `_call`. Raises Refused, which needs no login."""
     # A terminal changes line ends and mixes errors into the output, so `>dump.sql` must not get one.
     has_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not no_tty
     if tty and not has_terminal:
         raise Refused("-t needs a terminal as input and as output: leave -t out")
     if any(not variable.partition("=")[0] for variable in variables):
         raise Refused("a variable after -e has no name: write NAME=VALUE, or NAME")
-    settings = Settings(variables=variables, has_terminal=has_terminal, **further_settings)
+    return {"variables": variables, "has_terminal": has_terminal, **others}
+
+
+def _call(*, service: str, command: Sequence[str], detach: bool, **settings: Any) -> Call:  # noqa: ANN401
+    from rosterd_ctl.commands.exec import Call
+    from rosterd_ctl.remote.execs import Settings
+
     if command and command[0] == "--":
         command = command[1:]
-    return exec_command.Call(service, command, settings, is_detached=detach)
+    return Call(service, command, Settings(**settings), is_detached=detach)
 
 
-@declaration.command(ps_command.NEEDS)
+@declaration.command(needs.PS)
 @click.argument("services", metavar="[SERVICE]...", nargs=-1)
 @click.option("-a", "--all", is_flag=True, expose_value=False, help="List stopped containers too, as always")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON")
@@ -67,12 +68,14 @@ def ps(*, services: Sequence[str], as_json: bool, form: str | None) -> None:
     The exit code is 1 if a host does not respond.
     """
     with current_session() as session:
-        is_whole = ps_command.show_containers(session, services, as_json=as_json or form == "json")
+        from rosterd_ctl.commands.ps import show_containers
+
+        is_whole = show_containers(session, services, as_json=as_json or form == "json")
     if not is_whole:
         sys.exit(1)
 
 
-@declaration.command(exec_command.NEEDS, "exec", context_settings=_COMMAND_IS_THE_REST)
+@declaration.command(needs.EXEC, "exec", context_settings=_COMMAND_IS_THE_REST)
 @click.argument("service")
 @click.argument("command", nargs=-1, required=True)
 @_call_options
@@ -83,11 +86,14 @@ def execute(*, index: int | None, **call: Any) -> None:  # noqa: ANN401
 
     Options go before SERVICE. The exit code is the command's.
     """
+    call = _checked(**call)
     with current_session() as session:
+        from rosterd_ctl.commands import exec as exec_command
+
         sys.exit(exec_command.execute(session, _call(**call), index))
 
 
-@declaration.command(exec_command.NEEDS, context_settings=_COMMAND_IS_THE_REST)
+@declaration.command(needs.EXEC, context_settings=_COMMAND_IS_THE_REST)
 @click.argument("service")
 @click.argument("command", nargs=-1)
 @_call_options
@@ -105,7 +111,12 @@ def run(*, entrypoint: str | None, stop: bool, **call: Any) -> None:  # noqa: AN
         if entrypoint is not None or any(call.values()):
             raise Refused("--stop takes only the name of a container: leave out the command and its options")
         with current_session() as session:
+            from rosterd_ctl.commands import exec as exec_command
+
             exec_command.stop(session, container)
         return
+    call = _checked(**call)
     with current_session() as session:
+        from rosterd_ctl.commands import exec as exec_command
+
         sys.exit(exec_command.run(session, _call(**call), entrypoint))

@@ -1,16 +1,17 @@
 """The command `down`."""
 
+# ruff: noqa: PLC0415  late imports: see the package's docstring
+
 from __future__ import annotations
 
 import click
 
 from rosterd_ctl.cli.declaration import command, current_session
 from rosterd_ctl.cli.options import yes_option
-from rosterd_ctl.commands.down.command import NEEDS, take_down
-from rosterd_ctl.commands.session import Options
+from rosterd_ctl.commands import needs
 
 
-@command(NEEDS)
+@command(needs.DOWN)
 @yes_option
 @click.option("--dry-run", is_flag=True, help="Print the plan, and change nothing on the hosts")
 @click.option("--keep-names", is_flag=True, help="Keep the sites' names for a day, with their maintenance page")
@@ -21,5 +22,7 @@ def down(*, yes: bool, dry_run: bool, keep_names: bool, volumes: bool, confirm: 
 
     Its data, history and maintenance stay, and a later deploy finds them. With -p and --on, it needs no Compose file.
     """
-    with current_session(Options(yes, dry_run, confirmed_name=confirm)) as session:
+    with current_session(yes=yes, dry_run=dry_run, confirmed_name=confirm) as session:
+        from rosterd_ctl.commands.down.command import take_down
+
         take_down(session, deletes_data=volumes, keeps_names=keep_names)

@@ -1,5 +1,7 @@
 """The commands that change the cluster."""
 
+# ruff: noqa: PLC0415  late imports: see the package's docstring
+
 from __future__ import annotations
 
 from collections.abc import Sequence
@@ -9,12 +11,10 @@ import click
 
 from rosterd_ctl.cli.declaration import command, current_session
 from rosterd_ctl.cli.options import yes_option
-from rosterd_ctl.commands import passwd as passwd_command
-from rosterd_ctl.commands import setup as setup_command
-from rosterd_ctl.commands.session import Options
+from rosterd_ctl.commands import needs
 
 
-@command(setup_command.NEEDS)
+@command(needs.SETUP)
 @yes_option
 @click.option(
     "--open",
@@ -30,11 +30,13 @@ def setup(*, yes: bool, opened: Sequence[str], rebuild: bool, dry_run: bool) -> 
 
     The settings are the folder rosterd/ beside the Compose file. Run this again after any change.
     """
-    with current_session(Options(yes, dry_run)) as session:
-        setup_command.set_up(session, opened=opened, rebuild=rebuild)
+    with current_session(yes=yes, dry_run=dry_run) as session:
+        from rosterd_ctl.commands.setup import set_up
+
+        set_up(session, opened=opened, rebuild=rebuild)
 
 
-@command(passwd_command.NEEDS)
+@command(needs.PASSWD)
 @click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 @click.argument("user")
 @yes_option
@@ -43,5 +45,7 @@ def passwd(*, file: Path, user: str, yes: bool) -> None:
 
     FILE is in the folder rosterd/, such as rosterd/users.
     """
-    with current_session(Options(yes)) as session:
-        passwd_command.set_password(session, file, user)
+    with current_session(yes=yes) as session:
+        from rosterd_ctl.commands.passwd import set_password
+
+        set_password(session, file, user)

@@ -1,5 +1,7 @@
 """`rosterctl logs`."""
 
+# ruff: noqa: PLC0415  late imports: see the package's docstring
+
 from __future__ import annotations
 
 import contextlib
@@ -11,8 +13,7 @@ from typing import Final
 import click
 
 from rosterd_ctl.cli.declaration import command, current_session
-from rosterd_ctl.commands.logs.choice import Choice
-from rosterd_ctl.commands.logs.show import NEEDS, OWN_CONTAINERS, show_logs
+from rosterd_ctl.commands import needs
 from rosterd_ctl.commands.logs.times import parse_timestamp
 
 DEFAULT_TAIL: Final = 100
@@ -22,9 +23,9 @@ def _stamp(text: str) -> str:
     return parse_timestamp(text, datetime.now(UTC))
 
 
-def _tail(text: str | None, choice: Choice) -> int | None:
+def _tail(text: str | None, *, looks_back: bool) -> int | None:
     if text is None:
-        return None if choice.looks_back else DEFAULT_TAIL
+        return None if looks_back else DEFAULT_TAIL
     if text == "all":
         return None
     if not text.isdecimal():
@@ -32,7 +33,7 @@ def _tail(text: str | None, choice: Choice) -> int | None:
     return int(text)
 
 
-@command(NEEDS, file_flags=["--file"])
+@command(needs.LOGS, file_flags=["--file"])
 @click.argument("services", metavar="[SERVICE]...", nargs=-1)
 @click.option("-f", "--follow", is_flag=True, help="Go on printing new lines, also of new containers")
 @click.option("-n", "--tail", metavar="LINES", help="Last lines of each container: a number, or all")
@@ -57,11 +58,15 @@ def logs(  # noqa: PLR0913  one for each option
 
     SERVICE may also be rosterd-balancer, rosterd-registrar or rosterd-agent.
     """
+    from rosterd_ctl.commands.logs.choice import OWN_CONTAINERS, Choice
+
     if since and until and since > until:
         raise click.UsageError("--since is later than --until: exchange them")
     if release and (own := set(services).intersection(OWN_CONTAINERS)):
         raise click.UsageError(f"{min(own)} is part of no release: use --since instead of --release")
     choice = Choice(services, since=since or "", until=until or "", release=release)
-    choice = replace(choice, tail=_tail(tail, choice))
+    choice = replace(choice, tail=_tail(tail, looks_back=choice.looks_back))
     with contextlib.suppress(KeyboardInterrupt), current_session() as session:
+        from rosterd_ctl.commands.logs.show import show_logs
+
         show_logs(session, choice, follow=follow, timestamps=timestamps)

@@ -1,16 +1,21 @@
 """The options that several commands have."""
 
+# ruff: noqa: PLC0415  late imports: see the package's docstring
+
 from __future__ import annotations
 
 import functools
 from collections.abc import Callable
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
 from rosterd_ctl.cli.verbose import verbose_option
 from rosterd_ctl.hints import Invocation, set_invocation
-from rosterd_ctl.project.checkout import Selection
+
+if TYPE_CHECKING:
+    from rosterd_ctl.project.checkout import Selection
 
 Command = Callable[..., None]
 
@@ -46,6 +51,8 @@ def has_empty_name() -> bool:
 
 def chosen_project() -> Selection:
     """Return the values of the common options. From here on, each advised command repeats them."""
+    from rosterd_ctl.project.checkout import Selection
+
     context = click.get_current_context()
     selection = Selection(**context.meta.get(__name__, {}))
     options = ["-p", selection.name] if selection.name else []

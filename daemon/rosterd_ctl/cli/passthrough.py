@@ -1,5 +1,7 @@
 """The commands that a balancer or `rosterd-host` carries out."""
 
+# ruff: noqa: PLC0415  late imports: see the package's docstring
+
 from __future__ import annotations
 
 import functools
@@ -13,8 +15,9 @@ import click
 from rosterd_ctl.cli import borrowed_help
 from rosterd_ctl.cli.declaration import DeclaredCommand, current_session
 from rosterd_ctl.cli.options import project_options
+from rosterd_ctl.commands import needs
 from rosterd_ctl.commands.needs import Needs
-from rosterd_ctl.commands.passthrough import balancer, host, maintenance, status
+from rosterd_ctl.errors import CtlError
 
 BALANCER_COMMANDS: Final = {
     "status": "Show the sites, their containers, and all problems.",
@@ -56,12 +59,32 @@ def _on_balancer(name: str, arguments: Sequence[str], save: Path | None = None) 
         click.echo(borrowed_help.balancer_help(click.get_current_context(), arguments))
         return
     if name == "status":
-        sys.exit(status.show(current_session, arguments))
-    if call := maintenance.parse_call(name, arguments):
-        with current_session(needs=maintenance.NEEDS) as session:
-            sys.exit(maintenance.switch(session, call))
+        sys.exit(_status(arguments))
+    if any(word.startswith("--service") for word in arguments):
+        from rosterd_ctl.commands.passthrough import maintenance
+
+        if call := maintenance.parse_call(name, arguments):
+            with current_session(needs=needs.MAINTENANCE) as session:
+                sys.exit(maintenance.switch(session, call))
     with current_session() as session:
-        sys.exit(balancer.run_on_balancer(session, name, arguments, save))
+        from rosterd_ctl.commands.passthrough.balancer import run_on_balancer
+
+        sys.exit(run_on_balancer(session, name, arguments, save))
+
+
+def _status(arguments: Sequence[str]) -> int:
+    """Print the status, and return its exit code. With --check, a failure to open the session is a verdict too."""
+    try:
+        with current_session() as session:
+            from rosterd_ctl.commands.passthrough.status import show
+
+            return show(session, arguments)
+    except CtlError as error:
+        if "--check" not in arguments:
+            raise
+        from rosterd_ctl.commands.passthrough.status import print_failed_check
+
+        return print_failed_check(error)
 
 
 def _on_host(name: str, arguments: Sequence[str]) -> None:
@@ -69,14 +92,16 @@ def _on_host(name: str, arguments: Sequence[str]) -> None:
         click.echo(borrowed_help.host_help(click.get_current_context()))
         return
     with current_session() as session:
-        sys.exit(host.run_on_host(session, name, arguments))
+        from rosterd_ctl.commands.passthrough.host import run_on_host
+
+        sys.exit(run_on_host(session, name, arguments))
 
 
 def _balancer_needs(name: str) -> Needs:
-    return status.NEEDS if name == "status" else balancer.needs_of(name)
+    return needs.STATUS if name == "status" else needs.for_balancer_command(name)
 
 
-def _pass_on(name: str, summary: str, needs: Needs, run: Callable[[str, Sequence[str]], None]) -> click.Command:
+def _pass_on(name: str, summary: str, declared: Needs, run: Callable[[str, Sequence[str]], None]) -> click.Command:
     """Return a command whose arguments, and whose help, are another program's."""
     file_flags = ("--file",) if name == "events" else ("-f", "--file")  # there, -f follows
     options = project_options(*file_flags)
@@ -86,7 +111,7 @@ def _pass_on(name: str, summary: str, needs: Needs, run: Callable[[str, Sequence
     return DeclaredCommand(
         name,
         {"ignore_unknown_options": True},
-        needs=needs,
+        needs=declared,
         callback=functools.partial(run, name),
         params=[*options, click.Argument(["arguments"], nargs=-1, type=click.UNPROCESSED)],
         help=summary,
@@ -96,5 +121,5 @@ def _pass_on(name: str, summary: str, needs: Needs, run: Callable[[str, Sequence
 
 COMMANDS: Final = (
     *(_pass_on(name, summary, _balancer_needs(name), _on_balancer) for name, summary in BALANCER_COMMANDS.items()),
-    *(_pass_on(name, summary, host.needs_of(name), _on_host) for name, summary in HOST_COMMANDS.items()),
+    *(_pass_on(name, summary, needs.for_host_command(name), _on_host) for name, summary in HOST_COMMANDS.items()),
 )

@@ -1,32 +1,37 @@
 """The commands that make, list and take back releases."""
 
+# ruff: noqa: PLC0415  late imports: see the package's docstring
+
 from __future__ import annotations
 
 import functools
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from rosterd_ctl.cli.declaration import command, current_session
 from rosterd_ctl.cli.options import Command, yes_option
-from rosterd_ctl.commands import deploy as deploy_command
-from rosterd_ctl.commands import history as history_command
-from rosterd_ctl.commands import restart as restart_command
-from rosterd_ctl.commands import restore_snapshot as restore_command
-from rosterd_ctl.commands import rollback as rollback_command
-from rosterd_ctl.commands import snapshots as snapshots_command
-from rosterd_ctl.commands.session import Options
+from rosterd_ctl.commands import needs
 from rosterd_ctl.errors import Refused
-from rosterd_node.deploy_protocol import Judging
-from rosterd_node.route_syntax import check_path
+
+if TYPE_CHECKING:
+    from rosterd_node.deploy_protocol import Judging
 
 
 def _checked_paths(_context: click.Context, _option: click.Parameter, paths: Sequence[str]) -> Sequence[str]:
+    from rosterd_node.route_syntax import check_path
+
     try:
         return [check_path(each) for each in paths]
     except ValueError as error:
         raise click.BadParameter(str(error)) from None
+
+
+def _judging(**options: Any) -> Judging:  # noqa: ANN401
+    from rosterd_node.deploy_protocol import Judging
+
+    return Judging(**options)
 
 
 _paths = functools.partial(click.option, metavar="PATH", multiple=True, callback=_checked_paths)
@@ -59,7 +64,7 @@ def _release_options(function: Command) -> Command:
     return function
 
 
-@command(deploy_command.NEEDS)
+@command(needs.DEPLOY)
 @click.argument("services", metavar="[SERVICE]...", nargs=-1)
 @_release_options
 @_other_version_options
@@ -80,9 +85,10 @@ def deploy(
 
     It builds, migrates, switches the sites, and replaces the workers. A service with data changes only if it is named.
     """
-    options = Options(yes, dry_run, judging=Judging(**judging))
-    if not options.judging.is_rollback:
-        with current_session(options) as session:
+    if not judging["is_rollback"]:
+        with current_session(yes=yes, dry_run=dry_run, judging=_judging(**judging)) as session:
+            from rosterd_ctl.commands import deploy as deploy_command
+
             deploy_command.deploy(
                 session, services, skips_migrations=skip_init, allows_new_data=new_data, copies_data=copy_data
             )
@@ -91,11 +97,13 @@ def deploy(
     elif services:
         raise Refused("a rollback is for the whole project: name no service")
     else:
-        with current_session(options, needs=rollback_command.NEEDS) as session:
-            rollback_command.roll_back(session, None, allows_new_data=new_data)
+        with current_session(needs=needs.ROLLBACK, yes=yes, dry_run=dry_run, judging=_judging(**judging)) as session:
+            from rosterd_ctl.commands.rollback import roll_back
+
+            roll_back(session, None, allows_new_data=new_data)
 
 
-@command(rollback_command.NEEDS)
+@command(needs.ROLLBACK)
 @click.argument("number", metavar="[RELEASE]", type=click.IntRange(1), required=False)
 @_release_options
 @_other_version_options
@@ -111,11 +119,13 @@ def rollback(
 
     It runs no migration, and leaves the services with data alone.
     """
-    with current_session(Options(yes, dry_run, judging=Judging(**judging, is_rollback=True))) as session:
-        rollback_command.roll_back(session, number, allows_new_data=new_data)
+    with current_session(yes=yes, dry_run=dry_run, judging=_judging(**judging, is_rollback=True)) as session:
+        from rosterd_ctl.commands.rollback import roll_back
+
+        roll_back(session, number, allows_new_data=new_data)
 
 
-@command(restart_command.NEEDS)
+@command(needs.RESTART)
 @click.argument("services", metavar="[SERVICE]...", nargs=-1)
 @_release_options
 @click.option("--no-deps", is_flag=True, help="Do not restart the services whose depends_on has `restart: true`")
@@ -125,26 +135,32 @@ def restart(*, services: Sequence[str], dry_run: bool, yes: bool, no_deps: bool,
     They get new containers, as in a deploy, but nothing comes from the checkout. A service with data restarts only if
     it is named, and keeps its container. No migration runs.
     """
-    with current_session(Options(yes, dry_run, judging=Judging(**judging))) as session:
+    with current_session(yes=yes, dry_run=dry_run, judging=_judging(**judging)) as session:
+        from rosterd_ctl.commands import restart as restart_command
+
         restart_command.restart(session, services, with_dependents=not no_deps)
 
 
-@command(history_command.NEEDS)
+@command(needs.HISTORY)
 @click.option("--json", "as_json", is_flag=True, help="Print JSON")
 def history(*, as_json: bool) -> None:
     """List the project's releases."""
     with current_session() as session:
-        history_command.show_history(session, as_json=as_json)
+        from rosterd_ctl.commands.history import show_history
+
+        show_history(session, as_json=as_json)
 
 
-@command(snapshots_command.NEEDS)
+@command(needs.SNAPSHOTS)
 def snapshots() -> None:
     """List the copies of the sites' data that x-rosterd.snapshot has made."""
     with current_session() as session:
-        snapshots_command.show(session)
+        from rosterd_ctl.commands.snapshots import show
+
+        show(session)
 
 
-@command(restore_command.NEEDS, "restore-snapshot")
+@command(needs.RESTORE_SNAPSHOT, "restore-snapshot")
 @click.argument("number", metavar="SNAPSHOT", type=click.IntRange(1))
 @yes_option
 @click.option("--no-start", is_flag=True, help="Leave the site stopped, for a rollback")
@@ -154,5 +170,7 @@ def restore_snapshot(*, number: int, yes: bool, no_start: bool) -> None:
     It names the snapshot's age, and asks. The replaced data becomes a snapshot too. The exit code is 1 if the site
     does not serve afterwards.
     """
-    with current_session(Options(yes)) as session:
-        restore_command.restore(session, number, starts=not no_start)
+    with current_session(yes=yes) as session:
+        from rosterd_ctl.commands.restore_snapshot import restore
+
+        restore(session, number, starts=not no_start)

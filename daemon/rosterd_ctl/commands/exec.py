@@ -9,11 +9,9 @@ import signal
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Final
 
 from docker.errors import APIError
 
-from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads, Search
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.commands.shared_names import shared_name_warnings
 from rosterd_ctl.console import ignore_interrupts, print_message
@@ -28,14 +26,6 @@ from rosterd_ctl.remote.attach import attach, stream_closed
 from rosterd_ctl.remote.engine import Engine, ignore_failure
 from rosterd_ctl.remote.execs import Settings
 from rosterd_ctl.remote.running import ONE_OFF
-
-NEEDS: Final = Needs(
-    acts_on="a released service of {project}",
-    follows=(Option.NAME, Option.ON),
-    reads=Reads.TARGETS_IF_POSSIBLE,
-    connects=Connects.ANY,
-    search=Search.PLACED,
-)
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,25 +4,15 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Sequence
-from typing import Final
 
 import click
 
-from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_table
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.state.history import History, Outcome, Release
 from rosterd_ctl.transfer.artifacts import tagged_on
-
-NEEDS: Final = Needs(
-    acts_on="all releases of {project}",
-    follows=(Option.NAME, Option.ON, Option.ENV_FILE),
-    reads=Reads.TARGETS,
-    connects=Connects.ANY,
-    accepts_empty_name=True,
-)
 
 
 def show_history(session: Session, *, as_json: bool) -> None:

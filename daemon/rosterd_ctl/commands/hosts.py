@@ -3,20 +3,30 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
 
+from rosterd_ctl import log
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import rosterctl
-from rosterd_ctl.jobs import in_background
+from rosterd_ctl.jobs import in_background, in_parallel
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.remote.balancer import serving
-from rosterd_ctl.remote.engine import ignore_failure
+from rosterd_ctl.remote.engine import Engine
 from rosterd_ctl.remote.hosts import Host, are_in_one_cluster, find_balancer
 from rosterd_ctl.remote.serving import Serving
 from rosterd_ctl.state.survey import Survey, survey
 
-Connect = Callable[[Sequence[str]], list[Host]]
-"""Connects to the members at these URLs. Raises Refused."""
+
+@dataclass(frozen=True, slots=True)
+class Connections:
+    """How a session reaches the hosts, and the engine of this machine."""
+
+    to_hosts: Callable[[Sequence[str]], list[Host]]
+    """Connects to the members at these URLs. Raises Refused."""
+    to_local_engine: Callable[[], Engine]
+    log_in: Callable[[Sequence[str]], None] = lambda _urls: None
+    """Does the part of `to_hosts` that may prompt the user. After it, several threads may call that at once."""
 
 
 class ProjectHosts:
@@ -24,8 +34,8 @@ class ProjectHosts:
 
     seen: Survey
 
-    def __init__(self, targets: Targets, connect: Connect, skipped: Collection[str] = ()) -> None:
-        self._targets, self._connect, self._skipped = targets, connect, skipped
+    def __init__(self, targets: Targets, connections: Connections, skipped: Collection[str] = ()) -> None:
+        self._targets, self._connections, self._skipped = targets, connections, skipped
         self._served: Serving | None = None
         self.reached: list[Host] = []
         """Hosts that are found later are added to this very list."""
@@ -47,18 +57,30 @@ class ProjectHosts:
 
     def connect_all(self, urls: Sequence[str]) -> None:
         """Connect to each of these hosts. Raises Refused."""
-        self.reached += self._connect(urls)
+        self.reached += self._connections.to_hosts(urls)
 
     def connect_any(self, urls: Sequence[str]) -> None:
         """Connect to those of these hosts that respond, and note why the others do not."""
-        for url in urls:
+        for url, result in self._try_each(urls).items():
+            if isinstance(result, Refused):
+                self.unreached[url] = str(result)
+            elif result.name not in self._reached_names:
+                self.reached.append(result)
+
+    def _try_each(self, urls: Sequence[str]) -> dict[str, Host | Refused]:
+        """Connect to all these hosts at once, and return each one or its refusal, by URL."""
+
+        def attempt(url: str) -> Host | Refused:
             try:
-                (host,) = self._connect([url])
+                (host,) = self._connections.to_hosts([url])
             except Refused as error:
-                self.unreached[url] = str(error)
-                continue
-            if host.name not in self._reached_names:
-                self.reached.append(host)
+                log.ignored_error("the command may do without this host", error)
+                return error
+            return host
+
+        urls = list(dict.fromkeys(urls))
+        self._connections.log_in(urls)
+        return dict(zip(urls, in_parallel(attempt, urls), strict=True))
 
     # --- what they have --------------------------------------------------------------------------------------------
 
@@ -148,10 +170,10 @@ class ProjectHosts:
 
         The records on a copy of a disk lead to the original's cluster, which a command for the copy must not touch.
         """
-        found = []
+        found, results = [], self._try_each(list(urls.values()))
         for name, url in urls.items():
-            host, where = self._host_named(name, url), url or "this machine"
-            if host is None:
+            host, where = results[url], url or "this machine"
+            if isinstance(host, Refused) or host.name != name:  # the URL may have passed to another host
                 self.unreached[url] = f"{name} does not respond at {where} (--on gives another URL)"
             elif not are_in_one_cluster(host, self.reached[0]):
                 self.unreached[url] = f"{name} at {where} is in another cluster than {self.reached[0].name}"
@@ -159,11 +181,3 @@ class ProjectHosts:
             else:
                 found.append(host)
         return found
-
-    def _host_named(self, name: str, url: str) -> Host | None:
-        """Return the host at a URL, unless it does not respond, or the URL has passed to another host."""
-        with ignore_failure("a recorded host may be gone", Refused):
-            (host,) = self._connect([url])
-            if host.name == name:
-                return host
-        return None

@@ -1,10 +1,14 @@
-"""What a command declares about itself. The session takes every step that follows from it. Pure."""
+"""What each command declares about itself. The session takes every step that follows from it. Pure.
+
+The declarations stand apart from the commands, since the login begins before a command's module is loaded.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import dataclass
 from enum import Enum, StrEnum, auto
+from typing import Final
 
 
 class Option(StrEnum):
@@ -83,3 +87,173 @@ class Needs:
 
     Only commands that have always accepted it, and that overwrite no data, go on after a warning.
     """
+    logs_in_early: bool = True
+    """False if the command connects by itself, or chooses among the named hosts, or first checks what it was given."""
+
+
+# --- the commands ----------------------------------------------------------------------------------------------------
+
+SETUP: Final = Needs(
+    acts_on="the hosts and the balancers, which all projects share",
+    follows=(Option.ON, Option.ENV_FILE, Option.PROFILE),
+    reads=Reads.TARGETS,
+    connects=Connects.ALL,
+    accepts_empty_name=True,
+    logs_in_early=False,
+)
+
+PASSWD: Final = Needs(
+    acts_on="a file of the balancers, which all projects share",
+    follows=(Option.ON, Option.ENV_FILE),
+    reads=Reads.TARGETS,
+    connects=Connects.ALL,
+    accepts_empty_name=True,
+    logs_in_early=False,
+)
+
+DEPLOY: Final = Needs(
+    acts_on="the services of {project} in this checkout",
+    follows=tuple(Option),
+    reads=Reads.WHOLE_FILE,
+    connects=Connects.ALL,
+    search=Search.PLACED_AND_RETURNED,
+    recovery=Recovery.BEFORE_PLAN,
+    accepts_empty_name=True,
+)
+
+ROLLBACK: Final = Needs(
+    acts_on="all sites and workers of {project}",
+    follows=(Option.NAME, Option.ON),
+    reads=Reads.TARGETS,
+    connects=Connects.ALL,
+    search=Search.PLACED_AND_RETURNED,
+    recovery=Recovery.BEFORE_PLAN,
+    accepts_empty_name=True,
+)
+
+RESTART: Final = Needs(
+    acts_on="the released services of {project}, on all its hosts",
+    follows=(Option.NAME,),
+    reads=Reads.TARGETS_IF_POSSIBLE,
+    connects=Connects.ALL,
+    search=Search.PLACED_AND_RETURNED,
+    recovery=Recovery.BEFORE_PLAN,
+)
+
+HISTORY: Final = Needs(
+    acts_on="all releases of {project}",
+    follows=(Option.NAME, Option.ON, Option.ENV_FILE),
+    reads=Reads.TARGETS,
+    connects=Connects.ANY,
+    accepts_empty_name=True,
+)
+
+PS: Final = Needs(
+    acts_on="the containers of {project} on all its hosts",
+    follows=(Option.NAME, Option.ENV_FILE),
+    reads=Reads.TARGETS_IF_POSSIBLE,
+    connects=Connects.ANY,
+    search=Search.PLACED,
+    accepts_empty_name=True,
+)
+
+LOGS: Final = Needs(
+    acts_on="the containers that {project} has, or has had",
+    follows=(Option.NAME, Option.ON, Option.ENV_FILE),
+    reads=Reads.TARGETS_IF_POSSIBLE,
+    connects=Connects.ANY,
+    accepts_empty_name=True,
+)
+
+EXEC: Final = Needs(
+    acts_on="a released service of {project}",
+    follows=(Option.NAME, Option.ON),
+    reads=Reads.TARGETS_IF_POSSIBLE,
+    connects=Connects.ANY,
+    search=Search.PLACED,
+)
+
+DOWN: Final = Needs(
+    acts_on="all of {project}, on all its hosts",
+    follows=(Option.NAME, Option.ENV_FILE),
+    reads=Reads.TARGETS_IF_POSSIBLE,
+    connects=Connects.ANY,
+    search=Search.EVERY_TRACE,
+    # Otherwise the next deploy would start the old version, in order to undo that release.
+    recovery=Recovery.AFTER_AGREEMENT,
+    reads_external=True,
+    logs_in_early=False,
+)
+
+SNAPSHOTS: Final = Needs(
+    acts_on="all snapshots of {project}",
+    follows=(Option.NAME, Option.ON, Option.ENV_FILE),
+    reads=Reads.TARGETS,
+    connects=Connects.ANY,
+    on_replaces_all_hosts=True,
+    accepts_empty_name=True,
+)
+
+RESTORE_SNAPSHOT: Final = Needs(
+    acts_on="the data of one site of {project}",
+    follows=(Option.NAME, Option.ON, Option.ENV_FILE),
+    reads=Reads.TARGETS,
+    connects=Connects.ALL,
+    search=Search.BALANCER,
+    # A recovery would start containers, on the very data that is to be replaced.
+    recovery=Recovery.NEVER,
+    on_replaces_all_hosts=True,
+)
+
+STATUS: Final = Needs(
+    acts_on="the balancer, and all released services of the project",
+    follows=(Option.NAME, Option.ON, Option.ENV_FILE),
+    reads=Reads.TARGETS,
+    connects=Connects.ANY,
+    on_replaces_all_hosts=True,
+    accepts_empty_name=True,
+)
+
+MAINTENANCE: Final = Needs(
+    acts_on="one site, on all balancers",
+    follows=(Option.NAME, Option.ENV_FILE),
+    reads=Reads.TARGETS,
+    connects=Connects.ANY,
+    on_replaces_all_hosts=True,
+    accepts_empty_name=True,
+)
+
+_REACH_ALL_BALANCERS: Final = ("drain", "maint", "ready", "watch", "forget", "keys")
+"""--on only chooses the balancer that passes these on."""
+_ARCHIVED: Final = "a balancer's key, certificates and sites, for all projects, and on no project's data"
+
+
+def for_balancer_command(name: str) -> Needs:
+    """Return the declaration of a command that a balancer carries out. With --on, it asks no other balancer."""
+    if name in _REACH_ALL_BALANCERS:
+        acts_on, follows = "the whole cluster, for all projects and on all balancers", [Option.ENV_FILE]
+    elif name == "reload":
+        acts_on, follows = "whole balancers, with all their projects", [Option.ENV_FILE, Option.ON]
+    else:
+        acts_on, follows = "a whole balancer, with all its projects", [Option.ENV_FILE, Option.ON]
+    return Needs(
+        acts_on=acts_on,
+        follows=follows,
+        reads=Reads.TARGETS,
+        connects=Connects.ANY,
+        on_replaces_all_hosts=True,
+        accepts_empty_name=True,
+    )
+
+
+def for_host_command(name: str) -> Needs:
+    """Return the declaration of a command that `rosterd-host` carries out."""
+    return Needs(
+        acts_on=_ARCHIVED if name in ("backup", "restore") else "a whole host, with all its projects",
+        follows=(Option.ON, Option.ENV_FILE),
+        reads=Reads.TARGETS_UNLESS_ON,
+        connects=Connects.ANY,
+        on_replaces_all_hosts=True,
+        accepts_empty_name=True,
+        logs_in_early=False,
+    )

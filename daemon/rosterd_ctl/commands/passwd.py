@@ -4,24 +4,14 @@ from __future__ import annotations
 
 import sys
 from pathlib import Path
-from typing import Final
 
 import click
 
 from rosterd_ctl.cluster import settings
-from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import confirm, print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import in_parallel
-
-NEEDS: Final = Needs(
-    acts_on="a file of the balancers, which all projects share",
-    follows=(Option.ON, Option.ENV_FILE),
-    reads=Reads.TARGETS,
-    connects=Connects.ALL,
-    accepts_empty_name=True,
-)
 
 
 def set_password(session: Session, file: Path, user: str) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -26,6 +26,12 @@ class ChosenProject:
     written: Document = field(default_factory=dict)
     has_empty_name: bool = False
     external: External = field(default_factory=External)
+
+    def named_urls(self, needs: Needs) -> Sequence[str]:
+        """Return the hosts that the Compose file and --on name for a command."""
+        if needs.on_replaces_all_hosts and self.selection.hosts:
+            return self.selection.hosts
+        return self.targets.urls
 
 
 def choose_project(command: str, needs: Needs, selection: Selection, *, has_empty_name: bool) -> ChosenProject:

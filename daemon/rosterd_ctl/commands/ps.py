@@ -9,7 +9,6 @@ from typing import Final
 
 import click
 
-from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads, Search
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_table
 from rosterd_ctl.planning.one_off import require_known
@@ -18,14 +17,6 @@ from rosterd_ctl.project.model import APP
 from rosterd_ctl.remote.running import ONE_OFF, Container
 from rosterd_ctl.state.history import History
 
-NEEDS: Final = Needs(
-    acts_on="the containers of {project} on all its hosts",
-    follows=(Option.NAME, Option.ENV_FILE),
-    reads=Reads.TARGETS_IF_POSSIBLE,
-    connects=Connects.ANY,
-    search=Search.PLACED,
-    accepts_empty_name=True,
-)
 _HEADER: Final = ("NAME", "SERVICE", "HOST", "KIND", "RELEASE", "STATE", "RESTARTS")
 
 

@@ -3,21 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
 
-from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads, Recovery, Search
 from rosterd_ctl.commands.releaser import Releaser, with_neighbours
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.planning.restart import RestartPlanner, restart_request
-
-NEEDS: Final = Needs(
-    acts_on="the released services of {project}, on all its hosts",
-    follows=(Option.NAME,),
-    reads=Reads.TARGETS_IF_POSSIBLE,
-    connects=Connects.ALL,
-    search=Search.PLACED_AND_RETURNED,
-    recovery=Recovery.BEFORE_PLAN,
-)
 
 
 def restart(session: Session, named: Sequence[str], *, with_dependents: bool) -> None:

@@ -6,14 +6,12 @@ import contextlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Final
 
 from rosterd_ctl.apply import snapshot
 from rosterd_ctl.apply.converge import GRACE_S
 from rosterd_ctl.apply.desired import DesiredService, unchanged_state
 from rosterd_ctl.apply.verify import STEADY_S, Fault, Observation
 from rosterd_ctl.commands.change import Change, Question
-from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads, Recovery, Search
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.commands.snapshots import format_age, format_origin
 from rosterd_ctl.console import print_message, uninterrupted
@@ -36,17 +34,6 @@ from rosterd_ctl.state.survey import Survey
 from rosterd_node.lock import journals, protocol, snapshots
 from rosterd_node.lock.snapshots import Copy, Label
 from rosterd_node.lock.swap import Swap
-
-NEEDS: Final = Needs(
-    acts_on="the data of one site of {project}",
-    follows=(Option.NAME, Option.ON, Option.ENV_FILE),
-    reads=Reads.TARGETS,
-    connects=Connects.ALL,
-    search=Search.BALANCER,
-    # A recovery would start containers, on the very data that is to be replaced.
-    recovery=Recovery.NEVER,
-    on_replaces_all_hosts=True,
-)
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,7 @@ from rosterd_ctl.apply.report import report_recovery
 from rosterd_ctl.apply.result import Result
 from rosterd_ctl.apply.verify import Fault, Observation
 from rosterd_ctl.commands.change import Change, Question
-from rosterd_ctl.commands.hosts import Connect, ProjectHosts
+from rosterd_ctl.commands.hosts import Connections, ProjectHosts
 from rosterd_ctl.commands.needs import Connects, Needs, Option, Recovery, Search
 from rosterd_ctl.commands.project import ChosenProject
 from rosterd_ctl.console import confirm, print_message
@@ -34,6 +34,7 @@ from rosterd_ctl.project.checkout import OWN_ENGINE
 from rosterd_ctl.remote.engine import FAILURES, Engine, connect
 from rosterd_ctl.remote.hosts import Host, find_balancer, members
 from rosterd_ctl.remote.lock import Lock, locked
+from rosterd_ctl.remote.logins import Logins
 from rosterd_ctl.remote.running import Container
 from rosterd_ctl.state.history import Release
 from rosterd_ctl.state.ledger import Ledger
@@ -57,19 +58,15 @@ class Options:
     judging: Judging = field(default_factory=Judging)
 
 
-@dataclass(frozen=True, slots=True)
-class Connections:
-    """How a session reaches the hosts, and the engine of this machine."""
-
-    to_hosts: Connect
-    to_local_engine: Callable[[], Engine]
-
-
 @contextlib.contextmanager
-def open_session(needs: Needs, chosen: ChosenProject, options: Options) -> Iterator[Session]:
+def open_session(needs: Needs, chosen: ChosenProject, options: Options, logins: Logins) -> Iterator[Session]:
     """Yield a session with real hosts, and close its connections at the end."""
     with contextlib.ExitStack() as stack:
-        connections = Connections(lambda urls: members(urls, stack), lambda: stack.enter_context(connect(OWN_ENGINE)))
+        connections = Connections(
+            to_hosts=lambda urls: members(urls, stack, logins),
+            to_local_engine=lambda: stack.enter_context(connect(OWN_ENGINE)),
+            log_in=logins.open,
+        )
         yield Session(needs, chosen, options, connections)
 
 
@@ -98,15 +95,12 @@ class Session:
 
     @property
     def named_urls(self) -> Sequence[str]:
-        """The hosts that the Compose file and --on name."""
-        if self._needs.on_replaces_all_hosts and self.chosen.selection.hosts:
-            return self.chosen.selection.hosts
-        return self.chosen.targets.urls
+        return self.chosen.named_urls(self._needs)
 
     @cached_property
     def found(self) -> ProjectHosts:
         """The named hosts, and after `survey` the further ones. Raises Refused if too few respond."""
-        found = ProjectHosts(self.chosen.targets, self._connections.to_hosts, self.options.judging.skipped)
+        found = ProjectHosts(self.chosen.targets, self._connections, self.options.judging.skipped)
         if self._needs.connects is Connects.ALL:
             found.connect_all(self.named_urls)
             return found

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_table
 from rosterd_ctl.jobs import in_parallel
@@ -12,14 +11,6 @@ from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.snapshots import list_snapshots
 from rosterd_node.lock import snapshots
 
-NEEDS: Final = Needs(
-    acts_on="all snapshots of {project}",
-    follows=(Option.NAME, Option.ON, Option.ENV_FILE),
-    reads=Reads.TARGETS,
-    connects=Connects.ANY,
-    on_replaces_all_hosts=True,
-    accepts_empty_name=True,
-)
 _REASONS: Final = {
     snapshots.BEFORE_RELEASE: "before a release",
     snapshots.OF_FAILED_RELEASE: "after a failed release",

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import errno
 import io
-import json
 import os
 import subprocess
 import tarfile
@@ -13,7 +12,6 @@ import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from pathlib import Path
 from typing import IO, Any, Final, LiteralString
 
 import docker
@@ -28,12 +26,12 @@ from rosterd_ctl import log
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError, LocalFault, Refused
 from rosterd_ctl.hints import docker_on
-from rosterd_ctl.jobs import run, run_process
+from rosterd_ctl.jobs import run_process
 from rosterd_ctl.project import compose
 from rosterd_ctl.project.model import Document
-from rosterd_ctl.remote import ssh
 from rosterd_ctl.remote.conversation import Conversation, Program
 from rosterd_ctl.remote.execs import STDOUT, Exec, Settings
+from rosterd_ctl.remote.logins import Logins
 from rosterd_node.hosts.containers import PROXY_VARIABLES
 
 _CONNECTION_ERRORS: Final = (RequestException, HTTPError, ConnectionError, TimeoutError)
@@ -239,51 +237,30 @@ class Engine:
 @contextlib.contextmanager
 def connect(url: str) -> Iterator[Engine]:
     """Connect to a URL, to a context by its name, or without either to the engine that `docker` uses."""
-    with contextlib.ExitStack() as stack:
-        environ = _environ_for(url)
-        if environ["DOCKER_HOST"].startswith("ssh://"):
-            local_socket = stack.enter_context(ssh.engine_socket(environ["DOCKER_HOST"]))
-            environ["DOCKER_HOST"] = f"unix://{local_socket}"
-        is_socket = environ["DOCKER_HOST"].startswith("unix://")
-        if is_socket:
-            environ |= {"DOCKER_TLS_VERIFY": "", "DOCKER_CERT_PATH": ""}
-        log.register_engine(environ["DOCKER_HOST"], url)
-        try:
-            api = _Client(url, environ)
-        except DockerException as error:
-            remedy = f"see that {docker_on(url, 'ps')} works"
-            raise Refused(f"Docker does not respond at {_title(url)}: {remedy} ({error})") from None
-        if not is_socket:  # a firewall may forget an idle connection
-            api.headers["Connection"] = "close"
-        yield Engine(stack.enter_context(api), environ, url)
+    with contextlib.ExitStack() as stack, connect_with(url, Logins(stack).take(url)) as engine:
+        yield engine
+
+
+@contextlib.contextmanager
+def connect_with(url: str, environ: Mapping[str, str]) -> Iterator[Engine]:
+    """Connect to the engine to which the variables of a login lead. Raises Refused."""
+    is_socket = environ["DOCKER_HOST"].startswith("unix://")
+    if is_socket:
+        environ = {**environ, "DOCKER_TLS_VERIFY": "", "DOCKER_CERT_PATH": ""}
+    log.register_engine(environ["DOCKER_HOST"], url)
+    try:
+        api = _Client(url, environ)
+    except DockerException as error:
+        remedy = f"see that {docker_on(url, 'ps')} works"
+        raise Refused(f"Docker does not respond at {_title(url)}: {remedy} ({error})") from None
+    if not is_socket:  # a firewall may forget an idle connection
+        api.headers["Connection"] = "close"
+    with api:
+        yield Engine(api, environ, url)
 
 
 def _title(url: str) -> str:
     return url or "this machine"
-
-
-def _environ_for(url: str) -> dict[str, str]:
-    """Return our variables, changed so that `docker` uses the engine of a URL or of a context."""
-    environ = dict(os.environ)
-    environ.pop("DOCKER_CONTEXT", None)
-    environ.pop("DOCKER_DEFAULT_PLATFORM", None)  # a host runs images for its own processor
-    if "://" in url:
-        return environ | {"DOCKER_HOST": url}
-    return environ | _variables_of_context(url)
-
-
-def _variables_of_context(name: str) -> dict[str, str]:
-    """Return the variables that lead to a context's engine. An empty name means the current context."""
-    names = [name] if name else []
-    found = run(["docker", "context", "inspect", "--", *names])
-    if found.returncode:
-        raise Refused(f"{name} is no host: write ssh://{name}, or the name of a Docker context")
-    (context,) = json.loads(found.stdout)
-    variables = {"DOCKER_HOST": context["Endpoints"]["docker"]["Host"]}
-    certificates = Path(context["Storage"]["TLSPath"], "docker")
-    if certificates.is_dir():
-        variables |= {"DOCKER_CERT_PATH": str(certificates), "DOCKER_TLS_VERIFY": "1"}
-    return variables
 
 
 def files_in(archive: bytes) -> dict[str, bytes]:

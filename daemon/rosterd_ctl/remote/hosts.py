@@ -6,7 +6,6 @@ import contextlib
 import io
 import json
 import posixpath
-import sys
 import tarfile
 import time
 from collections.abc import Callable, Collection, Sequence
@@ -25,7 +24,8 @@ from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import Document
-from rosterd_ctl.remote.engine import Engine, connect, ignore_failure
+from rosterd_ctl.remote.engine import Engine, connect_with, ignore_failure
+from rosterd_ctl.remote.logins import Logins
 from rosterd_ctl.remote.running import (
     ONE_OFF,
     PROJECT,
@@ -187,13 +187,13 @@ class Host:
         return datetime.fromisoformat(status["mtime"]).timestamp()
 
 
-def connect_all(urls: Sequence[str], stack: contextlib.ExitStack) -> dict[str, Engine]:
-    def connected(url: str) -> Engine:
-        return stack.enter_context(connect(url))
-
-    may_ask_for_passwords = sys.stdin.isatty()
-    engines = map(connected, urls) if may_ask_for_passwords else in_parallel(connected, urls)
-    return dict(zip(urls, engines, strict=True))
+def connect_all(urls: Sequence[str], stack: contextlib.ExitStack, logins: Logins | None = None) -> dict[str, Engine]:
+    """Connect to the engine at each URL, until `stack` is closed. Raises Refused."""
+    logins = logins or Logins(stack)
+    logins.open(urls, needs_all=True)
+    environs = {url: logins.take(url) for url in dict.fromkeys(urls)}
+    engines = in_parallel(lambda url: stack.enter_context(connect_with(url, environs[url])), environs)
+    return dict(zip(environs, engines, strict=True))
 
 
 def member_at(url: str, engine: Engine) -> Host | None:
@@ -235,10 +235,10 @@ def _gossip_keys(host: Host) -> set[str]:
         return set()
 
 
-def members(urls: Sequence[str], stack: contextlib.ExitStack) -> list[Host]:
+def members(urls: Sequence[str], stack: contextlib.ExitStack, logins: Logins) -> list[Host]:
     """Connect to hosts that have to be in the cluster. Raises Refused."""
     hosts: dict[str, Host] = {}
-    engines = connect_all(urls, stack)
+    engines = connect_all(urls, stack, logins)
     for url, host in zip(urls, in_parallel(lambda url: member_at(url, engines[url]), urls), strict=True):
         if host is None:
             raise Refused(f"{url or 'this machine'} is in no cluster: run {rosterctl('setup')}")

@@ -34,6 +34,8 @@ _AS_MASTER: Final = ("-f", "-N", "-oControlMaster=yes", "-oControlPersist=10")
 _AS_RELAY: Final = ("-oControlMaster=no", "-oBatchMode=yes", "-oClearAllForwardings=yes")
 """If sshd refuses the master a further session, `ssh` logs in by itself, as it always does for `docker -H`."""
 _SSH_HAS_FAILED: Final = 255
+_LEAVE_PROMPT_S: Final = 0.25
+"""After Ctrl-C at a prompt, `ssh` gets this time to turn the terminal's echo on again."""
 
 _IF_LOST: Final = (
     "Check that host. If it is lost, take it out of x-rosterd: of hosts, balancers and addresses. "
@@ -44,58 +46,75 @@ _IGNORING_SIGNALS: Final = ("sh", "-c", 'trap "" INT HUP TERM; exec "$@"', "sh")
 
 
 @contextlib.contextmanager
-def engine_socket(url: str) -> Iterator[Path]:
-    """Yield a local socket of the engine at `ssh://[USER@]HOST[:PORT][/SOCKET]`. Raises Refused.
+def start_login(url: str) -> Iterator[Login]:
+    """Begin to log in at `ssh://[USER@]HOST[:PORT][/SOCKET]`, and yield at once. Raises Refused.
 
-    ssh forwards the socket. If sshd forbids that, each connection is relayed by `docker system dial-stdio`.
+    The end of the block ends the login, however far it has got.
     """
     destination, remote_socket = _parse_url(url)
-    # The path of a socket has room for about 100 characters, which the TMPDIR of macOS nearly fills.
-    with tempfile.TemporaryDirectory(prefix="rosterctl-", dir="/tmp") as name, contextlib.ExitStack() as stack:
-        forwarded = Path(name, "forwarded")
-        relayed = Path(name, "relayed")
-        login = _Login(url, destination, remote_socket, Path(name, "master"))
-        stack.enter_context(login.forwarding(forwarded))
-        if _responds(forwarded):
-            yield forwarded
-            return
-        stack.enter_context(_listening(relayed, login.relay))
-        if not _responds(relayed):
-            cause = login.last_error or "`docker system dial-stdio` does not lead to an engine"
-            raise Refused(f"Docker does not respond at {url} ({cause}): see that `docker -H {url} ps` works")
-        yield relayed
+    with contextlib.ExitStack() as stack:
+        # The path of a socket has room for about 100 characters, which the TMPDIR of macOS nearly fills.
+        folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="rosterctl-", dir="/tmp"))
+        yield Login(url, destination, remote_socket, Path(folder), stack)
 
 
-class _Login:
-    """A master connection of ssh, with the control socket `control`, which all later sessions share."""
+class Login:
+    """A master connection of ssh, which all later sessions share. Its sockets are in `folder`.
 
-    def __init__(self, url: str, destination: Sequence[str], remote_socket: str, control: Path) -> None:
+    All that has to be closed is on `stack` from the start, so Ctrl-C need not wait for a thread in `engine_socket`.
+    """
+
+    def __init__(
+        self, url: str, destination: Sequence[str], remote_socket: str, folder: Path, stack: contextlib.ExitStack
+    ) -> None:
         self._url = url
         self._destination = destination
         self._remote_socket = remote_socket
-        self._control = control
+        self._control, self._forwarded, self._relayed = folder / "master", folder / "forwarded", folder / "relayed"
         self._has_warned = False
-        self.last_error = ""
-
-    @contextlib.contextmanager
-    def forwarding(self, path: Path) -> Iterator[None]:
-        """Stay logged in during the block, and forward `path` to the engine's socket. Raises Refused."""
-        forward = f"{path}:{self._remote_socket or ENGINE_SOCKET}"
+        self._relay_error = ""
+        self._errors = stack.enter_context(tempfile.TemporaryFile())  # noqa: SIM115  the stack closes it
+        self._client = stack.enter_context(socket.socket(socket.AF_UNIX))
+        self._listener = stack.enter_context(socket.socket(socket.AF_UNIX))
+        forward = f"{self._forwarded}:{remote_socket or ENGINE_SOCKET}"
         command = [*_IGNORING_SIGNALS, *self._ssh(*_AS_MASTER, "-L", forward)]
-        with tempfile.TemporaryFile() as errors:
-            if _run(self._url, "login", command, stdout=errors, stderr=errors).returncode:
-                raise Refused(f"cannot log in at {self._url}: {_last_line(errors)}\n{_IF_LOST}")
-        # The master ends after its last client, so even a killed run leaves no connection behind.
-        with socket.socket(socket.AF_UNIX) as client:
-            try:
-                if client.connect_ex(str(self._control)):
-                    raise Refused(f"{self._url} has closed the connection after the login: see the log of its sshd")
-                yield
-            finally:
-                self._has_warned = True  # the relays end with the master
-                _run(self._url, "logout", self._ssh("-O", "exit"), capture_output=True)
+        with starting(command):
+            self._process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=self._errors, stderr=self._errors
+            )
+        stack.callback(self._log_out)
 
-    def relay(self, connection: socket.socket) -> None:
+    def engine_socket(self) -> Path:
+        """Wait for the login, and return a local socket of the host's engine. Raises Refused.
+
+        ssh forwards the socket. If sshd forbids that, each connection is relayed by `docker system dial-stdio`.
+        """
+        with log.ssh(self._url, "login") as outcome:
+            outcome.code = self._process.wait()
+        if outcome.code:
+            raise Refused(f"cannot log in at {self._url}: {_last_line(self._errors)}\n{_IF_LOST}")
+        # The master ends after its last client, so even a killed run leaves no connection behind.
+        if self._client.connect_ex(str(self._control)):
+            raise Refused(f"{self._url} has closed the connection after the login: see the log of its sshd")
+        if _responds(self._forwarded):
+            return self._forwarded
+        _listen(self._listener, self._relayed, self._relay)
+        if _responds(self._relayed):
+            return self._relayed
+        cause = self._relay_error or "`docker system dial-stdio` does not lead to an engine"
+        raise Refused(f"Docker does not respond at {self._url} ({cause}): see that `docker -H {self._url} ps` works")
+
+    def _log_out(self) -> None:
+        """End an `ssh` that is still logging in, and the master. That has its control socket before it forks."""
+        self._has_warned = True  # the relays end with the master
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self._process.wait(_LEAVE_PROMPT_S)
+        self._process.kill()
+        self._process.wait()
+        if self._control.exists():
+            _run(self._url, "logout", self._ssh("-O", "exit"), capture_output=True)
+
+    def _relay(self, connection: socket.socket) -> None:
         """Pass one connection on to the engine, through a session of its own. A lost host stays so for this run."""
         host = ["--host", f"unix://{self._remote_socket}"] if self._remote_socket else []
         command = [*self._ssh(*_AS_RELAY), shlex.join(["docker", *host, "system", "dial-stdio"])]
@@ -104,7 +123,7 @@ class _Login:
                 return
             stream = connection.fileno()
             done = _run(self._url, "relay", command, stdin=stream, stdout=stream, stderr=errors, start_new_session=True)
-            self.last_error = error = _last_line(errors)
+            self._relay_error = error = _last_line(errors)
             is_session_refused = done.returncode == _SSH_HAS_FAILED and error and self._is_alive()
             if is_session_refused and not self._has_warned:
                 self._has_warned = True
@@ -181,9 +200,8 @@ def _responds(path: Path) -> bool:
             return False
 
 
-@contextlib.contextmanager
-def _listening(path: Path, serve: Callable[[socket.socket], None]) -> Iterator[None]:
-    """Listen at a socket during the block, and serve each connection in a thread of its own."""
+def _listen(listener: socket.socket, path: Path, serve: Callable[[socket.socket], None]) -> None:
+    """Listen at a path until `listener` is closed, and serve each connection in a thread of its own."""
 
     def accept() -> None:
         with contextlib.suppress(OSError):  # the listener is closed
@@ -191,8 +209,6 @@ def _listening(path: Path, serve: Callable[[socket.socket], None]) -> Iterator[N
                 connection, _ = listener.accept()
                 threading.Thread(target=serve, args=(connection,), daemon=True).start()
 
-    with socket.socket(socket.AF_UNIX) as listener:
-        listener.bind(str(path))
-        listener.listen()
-        threading.Thread(target=accept, daemon=True).start()
-        yield
+    listener.bind(str(path))
+    listener.listen()
+    threading.Thread(target=accept, daemon=True).start()

@@ -10,8 +10,8 @@ from functools import partial
 from itertools import count
 from types import SimpleNamespace
 
-from rosterd_ctl.commands import deploy, restart, restore_snapshot, rollback
 from rosterd_ctl.commands import exec as exec_command
+from rosterd_ctl.commands import needs, restart, restore_snapshot, rollback
 from rosterd_ctl.commands.down import command as down
 from rosterd_ctl.commands.project import ChosenProject
 from rosterd_ctl.commands.releaser import release_version
@@ -199,32 +199,32 @@ class World:
             request = Request(project, self.hosts, named, runs_migrations=not skips_migrations)
             release_version(session, request, "commit", allows_new_data=allows_new_data)
 
-        return self.run(deploy.NEEDS, release, accidents, Judging(given_wait_s=20, watch_s=watch_s), **options)
+        return self.run(needs.DEPLOY, release, accidents, Judging(given_wait_s=20, watch_s=watch_s), **options)
 
     def roll_back(self, number=None, *, accidents=(), allows_new_data=False, **options):
         action = partial(rollback.roll_back, requested=number, allows_new_data=allows_new_data)
         judging = Judging(given_wait_s=20, watch_s=3, is_rollback=True)
-        return self.run(rollback.NEEDS, action, accidents, judging, **options)
+        return self.run(needs.ROLLBACK, action, accidents, judging, **options)
 
     def restart(self, *named, accidents=(), with_dependents=True):
         action = partial(restart.restart, named=named, with_dependents=with_dependents)
-        return self.run(restart.NEEDS, action, accidents, Judging(given_wait_s=20, watch_s=3))
+        return self.run(needs.RESTART, action, accidents, Judging(given_wait_s=20, watch_s=3))
 
     def down(self, *, volumes=False, accidents=()):
         action = partial(down.take_down, deletes_data=volumes)
-        return self.run(down.NEEDS, action, accidents, confirmed_name=self.source.name if volumes else None)
+        return self.run(needs.DOWN, action, accidents, confirmed_name=self.source.name if volumes else None)
 
     def run_job(self, service, *command, accidents=()):
         """`rosterctl run` in a terminal. This and the next need `laptop.simulated_programs`."""
         call = exec_command.Call(service, command, Settings(has_terminal=True))
-        return self.run(exec_command.NEEDS, partial(exec_command.run, call=call, entrypoint=None), accidents)
+        return self.run(needs.EXEC, partial(exec_command.run, call=call, entrypoint=None), accidents)
 
     def stop_job(self, name, *, accidents=()):
-        return self.run(exec_command.NEEDS, partial(exec_command.stop, name=name), accidents)
+        return self.run(needs.EXEC, partial(exec_command.stop, name=name), accidents)
 
     def restore(self, number, *, starts=True, accidents=()):
         action = partial(restore_snapshot.restore, number=number, starts=starts)
-        return self.run(restore_snapshot.NEEDS, action, accidents, Judging(given_wait_s=20))
+        return self.run(needs.RESTORE_SNAPSHOT, action, accidents, Judging(given_wait_s=20))
 
     def wait(self, seconds):
         self.scheduler.run_until(lambda: False, seconds)

@@ -144,7 +144,7 @@ def is_followed(rosterctl, command, option):
 
 @pytest.mark.parametrize("command", app.commands)
 def test_each_common_option_takes_effect_or_says_that_it_does_not(rosterctl, command):
-    assert isinstance(app.commands[command], DeclaredCommand), "declare it with `command(NEEDS)`"
+    assert isinstance(app.commands[command], DeclaredCommand), "declare it with `command(needs.NAME)`"
     assert [option for option in COMMON_OPTIONS if not is_followed(rosterctl, command, option)] == []
 
 

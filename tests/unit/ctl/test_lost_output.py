@@ -79,7 +79,8 @@ def test_rosterctl_writes_no_archive_that_a_closed_stream_has_cut(tmp_path, monk
 
 @pytest.mark.parametrize("statement", ["print('own')", "relay(['sh', '-c', 'echo relayed; exit 0'], os.environ)"])
 def test_rosterctl_fails_if_its_output_is_lost(statement):
-    program = f"import os; from rosterd_ctl.output import *; check_writes(); {statement}"
+    imports = "import os; from rosterd_ctl.cli.stdout import check_writes; from rosterd_ctl.output import relay"
+    program = f"{imports}; check_writes(); {statement}"
     with Path("/dev/full").open("wb") as full:
         done = subprocess.run([sys.executable, "-c", program], stdout=full, stderr=subprocess.PIPE, check=False)
     assert done.returncode == 1

@@ -6,6 +6,7 @@ from functools import partial
 
 import pytest
 
+from rosterd_ctl.commands import needs
 from rosterd_ctl.commands.passthrough import maintenance
 from rosterd_ctl.commands.passthrough.maintenance import Call, parse_call
 from rosterd_ctl.project.checkout import Selection
@@ -43,7 +44,7 @@ def maint(world):
             return maintenance.switch(session, Call("maint", service, ()))
 
         closed.clear()
-        done = world.run(maintenance.NEEDS, switch, selection=Selection(name=name))
+        done = world.run(needs.MAINTENANCE, switch, selection=Selection(name=name))
         return done.exit_code, closed
 
     return run

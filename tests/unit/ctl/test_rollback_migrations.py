@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd_ctl.commands import rollback
+from rosterd_ctl.commands import needs
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning.one_off import one_off
 from rosterd_ctl.remote.running import project_folder
@@ -36,7 +36,7 @@ def release(world, image="app"):
 def migration(world):
     """Return the version that `run migrate` takes. Raises Refused."""
     seen = []
-    ends(world.run(rollback.NEEDS, lambda session: seen.append(session.survey())), 0)
+    ends(world.run(needs.ROLLBACK, lambda session: seen.append(session.survey())), 0)
     job = one_off("migrate", seen[0].states, seen[0].history, (), has_command=False)
     assert job.document()["services"]["migrate"]["image"].endswith(job.service.image.fingerprint)
     return world.versions[job.service.image.fingerprint]

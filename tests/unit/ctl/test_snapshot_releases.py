@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from rosterd_ctl.commands import restore_snapshot, snapshots
+from rosterd_ctl.commands import needs, restore_snapshot, snapshots
 from rosterd_ctl.commands.data_risks import RETENTION_IN_IMAGE
 from rosterd_ctl.remote.running import ONE_OFF, lock_name, project_folder
 from rosterd_ctl.state.drift import drift
@@ -168,14 +168,14 @@ def test_snapshots_are_listed_while_the_project_is_locked(world):
     world.deploy()
     docker = world.web1.docker
     docker.start(docker.add(lock_name(PROJECT), REGISTRAR).id)
-    listing = world.run(snapshots.NEEDS, snapshots.show)
+    listing = world.run(needs.SNAPSHOTS, snapshots.show)
     assert listing.exit_code == 0, listing.output
     rows = [line.split()[:3] for line in listing.output.splitlines()[1:]]
     assert rows == [[number, "web1", "web"] for number in "123"]
 
 
 def restore(world, number, *, starts=True, **options):
-    return world.run(restore_snapshot.NEEDS, partial(restore_snapshot.restore, number=number, starts=starts), **options)
+    return world.run(needs.RESTORE_SNAPSHOT, partial(restore_snapshot.restore, number=number, starts=starts), **options)
 
 
 @pytest.fixture
@@ -267,7 +267,7 @@ def problems(world):
         found.extend(drift(seen.states, seen.history))
 
     found = []
-    world.run(snapshots.NEEDS, survey)
+    world.run(needs.SNAPSHOTS, survey)
     return " ".join(found)
 
 

@@ -1,12 +1,12 @@
 """The verdict of `status --check` on simulated hosts, whose balancer always says that all is well."""
 
-from contextlib import closing, nullcontext
+from contextlib import closing
 from functools import partial
 from subprocess import CompletedProcess
 
 import pytest
 
-from rosterd_ctl.commands import history, ps, restart, snapshots
+from rosterd_ctl.commands import history, needs, ps, restart, snapshots
 from rosterd_ctl.commands.passthrough import calls, status
 from rosterd_ctl.project.checkout import Selection
 from rosterd_ctl.remote.hosts import BALANCER
@@ -28,9 +28,9 @@ def world(tmp_path):
 
 def check(world, name="", *hosts):
     def show(session):
-        return status.show(lambda: nullcontext(session), ["--check"])
+        return status.show(session, ["--check"])
 
-    done = world.run(status.NEEDS, show, selection=Selection(name=name, hosts=hosts))
+    done = world.run(needs.STATUS, show, selection=Selection(name=name, hosts=hosts))
     return done.exit_code, done.last_line
 
 
@@ -79,16 +79,16 @@ def test_advised_restart_works_from_a_host_without_a_balancer(world):
     worker.end(1)
     assert check(world, "shop", "web2")[0] == 1
     action = partial(restart.restart, named=["worker"], with_dependents=True)
-    assert world.run(restart.NEEDS, action, selection=Selection(name="shop", hosts=("web2",))).exit_code == 0
+    assert world.run(needs.RESTART, action, selection=Selection(name="shop", hosts=("web2",))).exit_code == 0
     assert check(world, "shop", "web2")[0] == 0
 
 
 @pytest.mark.parametrize("name", ["shop", "shpo"])
 def test_lists_warn_of_an_unknown_project(world, name):
-    for needs, action in (
-        (history.NEEDS, partial(history.show_history, as_json=False)),
-        (ps.NEEDS, partial(ps.show_containers, services=(), as_json=False)),
-        (snapshots.NEEDS, snapshots.show),
+    for declared, action in (
+        (needs.HISTORY, partial(history.show_history, as_json=False)),
+        (needs.PS, partial(ps.show_containers, services=(), as_json=False)),
+        (needs.SNAPSHOTS, snapshots.show),
     ):
-        done = world.run(needs, action, selection=Selection(name=name, hosts=("web1",)))
+        done = world.run(declared, action, selection=Selection(name=name, hosts=("web1",)))
         assert ("there is no project" in done.output) == (name == "shpo")

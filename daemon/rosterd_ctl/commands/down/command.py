@@ -9,7 +9,6 @@ import contextlib
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from http import HTTPStatus
-from typing import Final
 
 from docker.errors import APIError, NotFound
 
@@ -19,7 +18,6 @@ from rosterd_ctl.commands.down import plan, storage
 from rosterd_ctl.commands.down.presence import Presence
 from rosterd_ctl.commands.down.resources import Inventory, Resource, ResourceType, data_of, networks_of
 from rosterd_ctl.commands.down.sites import Sites
-from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads, Recovery, Search
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message, print_table
 from rosterd_ctl.errors import CtlError, Refused
@@ -34,17 +32,6 @@ from rosterd_ctl.state.ledger import Replica
 from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import Survey
 from rosterd_node.lock.swap import remove
-
-NEEDS: Final = Needs(
-    acts_on="all of {project}, on all its hosts",
-    follows=(Option.NAME, Option.ENV_FILE),
-    reads=Reads.TARGETS_IF_POSSIBLE,
-    connects=Connects.ANY,
-    search=Search.EVERY_TRACE,
-    # Otherwise the next deploy would start the old version, in order to undo that release.
-    recovery=Recovery.AFTER_AGREEMENT,
-    reads_external=True,
-)
 
 
 def take_down(session: Session, *, deletes_data: bool, keeps_names: bool = False) -> None:

@@ -5,11 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
+from typing import Final
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.state.history import History, Release
+
+OWN_CONTAINERS: Final = ("rosterd-balancer", "rosterd-agent", "rosterd-registrar")
 
 
 @dataclass(frozen=True, slots=True)

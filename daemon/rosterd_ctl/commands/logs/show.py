@@ -11,31 +11,22 @@ from typing import Final
 import click
 from docker.errors import APIError
 
-from rosterd_ctl.commands.logs.choice import Choice, Life
+from rosterd_ctl.commands.logs.choice import OWN_CONTAINERS, Choice, Life
 from rosterd_ctl.commands.logs.kept import KeptLogs, life_of
 from rosterd_ctl.commands.logs.lines import Line
 from rosterd_ctl.commands.logs.live import LiveLog
 from rosterd_ctl.commands.logs.times import format_timestamp
-from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.remote.engine import describe_error
-from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host
+from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import ROOT, Container, parse_container
 from rosterd_ctl.state.history import History, newest
 from rosterd_ctl.waiting import wait_until
 
-NEEDS: Final = Needs(
-    acts_on="the containers that {project} has, or has had",
-    follows=(Option.NAME, Option.ON, Option.ENV_FILE),
-    reads=Reads.TARGETS_IF_POSSIBLE,
-    connects=Connects.ANY,
-    accepts_empty_name=True,
-)
-OWN_CONTAINERS: Final = (BALANCER, AGENT, "rosterd-registrar")
 LOOK_AGAIN_S: Final = 2.0
 
 

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from typing import Final
 
 from rosterd_ctl.cluster.script import run_script
-from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
@@ -16,19 +15,6 @@ from rosterd_ctl.remote.engine import connect
 _TAKE_ADDRESS: Final = ("init", "join", "restore")
 _PREFER_BALANCER: Final = ("backup", "token")
 """Among several hosts, these choose the balancer's."""
-_ARCHIVED: Final = "a balancer's key, certificates and sites, for all projects, and on no project's data"
-
-
-def needs_of(name: str) -> Needs:
-    """Return the declaration of one of these commands."""
-    return Needs(
-        acts_on=_ARCHIVED if name in ("backup", "restore") else "a whole host, with all its projects",
-        follows=(Option.ON, Option.ENV_FILE),
-        reads=Reads.TARGETS_UNLESS_ON,
-        connects=Connects.ANY,
-        on_replaces_all_hosts=True,
-        accepts_empty_name=True,
-    )
 
 
 def run_on_host(session: Session, name: str, arguments: Sequence[str]) -> int:

@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-import contextlib
 import subprocess
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from itertools import chain
-from typing import Final
 
 import click
 
 from rosterd_ctl.cluster.addresses import address_problems
 from rosterd_ctl.cluster.settings import localized
-from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads
 from rosterd_ctl.commands.passthrough import calls, verdict
 from rosterd_ctl.commands.passthrough.verdict import Findings
 from rosterd_ctl.commands.session import Session
@@ -29,38 +26,31 @@ from rosterd_ctl.remote.running import HostState, lock_name
 from rosterd_ctl.state.drift import describe_partly_down, describe_retired, drift, is_down
 from rosterd_ctl.state.survey import retired_on
 
-NEEDS: Final = Needs(
-    acts_on="the balancer, and all released services of the project",
-    follows=(Option.NAME, Option.ON, Option.ENV_FILE),
-    reads=Reads.TARGETS,
-    connects=Connects.ANY,
-    on_replaces_all_hosts=True,
-    accepts_empty_name=True,
-)
 
-OpenSession = Callable[[], contextlib.AbstractContextManager[Session]]
-
-
-def show(open_session: OpenSession, arguments: Sequence[str]) -> int:
-    """Print the status, and return its exit code. It opens the session itself, since --check reports its errors."""
+def show(session: Session, arguments: Sequence[str]) -> int:
+    """Print the status, and return its exit code."""
     if "--check" in arguments:
-        return _check(open_session, arguments)
-    with open_session() as session:
-        if "--json" in arguments:
-            return _show_json(*_read_status(session, arguments))
-        return _show_text(*_read_status(session, arguments, in_colour=sys.stdout.isatty()))
+        return _check(session, arguments)
+    if "--json" in arguments:
+        return _show_json(*_read_status(session, arguments))
+    return _show_text(*_read_status(session, arguments, in_colour=sys.stdout.isatty()))
 
 
-def _check(open_session: OpenSession, arguments: Sequence[str]) -> int:
-    """Print one line. A monitoring system shows only the standard output, so every error becomes a verdict."""
+def _check(session: Session, arguments: Sequence[str]) -> int:
+    """Print one line for a monitoring system."""
     try:
-        with open_session() as session:
-            done, found = _read_status(session, arguments)
+        done, found = _read_status(session, arguments)
         line, exit_code = verdict.format_check(localized(done.stdout), done.returncode, found)
     except FAILURES as error:
-        exit_code = _exit_code_of(error)
-        line = verdict.check_line(exit_code, describe_error(error))
+        return print_failed_check(error)
     click.echo(printable(line))
+    return exit_code
+
+
+def print_failed_check(error: Exception) -> int:
+    """Print an error as a verdict, and return its exit code. A monitoring system shows only the standard output."""
+    exit_code = _exit_code_of(error)
+    click.echo(printable(verdict.check_line(exit_code, describe_error(error))))
     return exit_code
 
 

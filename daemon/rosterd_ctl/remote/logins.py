@@ -1,0 +1,107 @@
+"""Opens the way to the hosts' engines. This needs no Docker SDK, and so can begin while that is being loaded."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from rosterd_ctl.errors import Refused
+from rosterd_ctl.jobs import run
+from rosterd_ctl.remote import ssh
+
+
+class Logins:
+    """The logins of one run, which end with `stack`. The result of each waits here until it is taken.
+
+    A host is a URL, the name of a Docker context, or empty for the engine that `docker` uses. Only ssh has a real
+    login. For any host, the result is the variables with which `docker` reaches its engine.
+    """
+
+    def __init__(self, stack: contextlib.ExitStack) -> None:
+        self._stack = stack
+        self._results: dict[str, dict[str, str] | Refused] = {}
+
+    def open(self, urls: Sequence[str], *, needs_all: bool = False) -> None:
+        """Log in to those of these hosts that have no result yet. A refusal is raised only by `take`.
+
+        The logins run at once, unless ssh could ask for two passwords at one terminal. With `needs_all`, nobody is
+        asked for a further password after a failure.
+        """
+        urls = list(dict.fromkeys(urls))
+        rounds = [[url] for url in urls] if _has_terminal() else [urls]
+        for together in rounds:
+            self._open_at_once([url for url in together if url not in self._results])
+            if needs_all and any(isinstance(self._results[url], Refused) for url in together):
+                return
+
+    def take(self, url: str) -> dict[str, str]:
+        """Return the variables for a host, after a login unless `open` has made one. Raises Refused."""
+        self.open([url])
+        result = self._results.pop(url)
+        if isinstance(result, Refused):
+            raise result
+        return result
+
+    def _open_at_once(self, urls: Sequence[str]) -> None:
+        environs: dict[str, dict[str, str]] = {}
+        started: dict[str, ssh.Login] = {}
+
+        def finish(url: str) -> None:
+            try:
+                if url in started:
+                    environs[url]["DOCKER_HOST"] = f"unix://{started[url].engine_socket()}"
+                self._results[url] = environs[url]
+            except Refused as error:
+                self._results[url] = error
+
+        for url in urls:
+            try:
+                environ = _environ_for(url)
+                if environ["DOCKER_HOST"].startswith("ssh://"):
+                    started[url] = self._stack.enter_context(ssh.start_login(environ["DOCKER_HOST"]))
+                environs[url] = environ
+            except Refused as error:
+                self._results[url] = error
+        # Unlike `in_parallel`, this never makes Ctrl-C wait for the threads. They end when the stack ends the logins.
+        pool = ThreadPoolExecutor(len(environs) or 1)
+        try:
+            list(pool.map(finish, environs))
+        finally:
+            pool.shutdown(wait=False)
+
+
+def _has_terminal() -> bool:
+    """Return whether ssh can prompt. It uses the controlling terminal, also if our input is a file or a pipe."""
+    try:
+        os.close(os.open("/dev/tty", os.O_RDWR))
+    except OSError:
+        return False
+    return True
+
+
+def _environ_for(url: str) -> dict[str, str]:
+    """Return our variables, changed so that `docker` uses the engine of a URL or of a context."""
+    environ = dict(os.environ)
+    environ.pop("DOCKER_CONTEXT", None)
+    environ.pop("DOCKER_DEFAULT_PLATFORM", None)  # a host runs images for its own processor
+    if "://" in url:
+        return environ | {"DOCKER_HOST": url}
+    return environ | _variables_of_context(url)
+
+
+def _variables_of_context(name: str) -> dict[str, str]:
+    """Return the variables that lead to a context's engine. An empty name means the current context."""
+    names = [name] if name else []
+    found = run(["docker", "context", "inspect", "--", *names])
+    if found.returncode:
+        raise Refused(f"{name} is no host: write ssh://{name}, or the name of a Docker context")
+    (context,) = json.loads(found.stdout)
+    variables = {"DOCKER_HOST": context["Endpoints"]["docker"]["Host"]}
+    certificates = Path(context["Storage"]["TLSPath"], "docker")
+    if certificates.is_dir():
+        variables |= {"DOCKER_CERT_PATH": str(certificates), "DOCKER_TLS_VERIFY": "1"}
+    return variables
