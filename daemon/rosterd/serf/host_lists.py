@@ -11,7 +11,6 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-import aiohttp
 import structlog
 
 from rosterd.errors import KeysError, SerfUnreachable
@@ -29,8 +28,7 @@ from rosterd.members.hosts import (
 )
 from rosterd.serf.keys import Keyring
 from rosterd.serf.stored_lists import read_lists, read_retired, write_lists
-from rosterd_node.endpoints import join_endpoint
-from rosterd_node.hosts import listing, tls
+from rosterd_node.hosts import list_client, listing, tls
 from rosterd_node.hosts.address_note import read_note
 
 if TYPE_CHECKING:
@@ -99,10 +97,7 @@ class HostLists:
     async def run(self) -> None:
         """Follow the hosts until cancelled."""
         polls: dict[Host, asyncio.Task[None]] = {}
-        timeout = aiohttp.ClientTimeout(total=listing.LONG_POLL_S + 2 * CONNECT_WITHIN_S, connect=CONNECT_WITHIN_S)
-        connector = aiohttp.TCPConnector(limit=0, force_close=True)
-        session = aiohttp.ClientSession(connector=connector, timeout=timeout, auto_decompress=False)
-        async with session, asyncio.TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             group.create_task(self._store_changes())
             while True:
                 self._hosts_changed.clear()
@@ -111,7 +106,7 @@ class HostLists:
                 for host in polls.keys() - serving:
                     polls.pop(host).cancel()
                 for host in serving - polls.keys():
-                    polls[host] = group.create_task(self._follow(session, host))
+                    polls[host] = group.create_task(self._follow(host))
                 await self._hosts_changed.wait()
 
     def _pass_on(self) -> None:
@@ -122,12 +117,12 @@ class HostLists:
             whole = replace(self._snapshot, records=records, expects_no_server=is_empty, host_problems=problems)
             self._listener.snapshot_read(whole)
 
-    async def _follow(self, session: aiohttp.ClientSession, host: Host) -> None:
+    async def _follow(self, host: Host) -> None:
         etag, read_at, is_lost = "", time.monotonic(), False
         while True:
             try:
-                etag = await self._read(session, host, etag)
-            except (aiohttp.ClientError, OSError, ValueError, KeysError) as error:
+                etag = await self._read(host, etag)
+            except (OSError, ValueError, KeysError) as error:
                 if not is_lost and time.monotonic() > read_at + WARN_AFTER_S:
                     is_lost = True
                     log.warning(
@@ -145,26 +140,17 @@ class HostLists:
             read_at, is_lost = time.monotonic(), False
             await asyncio.sleep(MIN_INTERVAL_S)
 
-    async def _read(self, session: aiohttp.ClientSession, host: Host, etag: str) -> str:
+    async def _read(self, host: Host, etag: str) -> str:
         """Wait for a list other than `etag`, take it, and return the tag of the newest one."""
         key = self._keyring.read()[0]
-        async with session.get(
-            f"https://{join_endpoint(str(host.address), host.list_port)}{listing.PATH}",
-            headers={"If-None-Match": etag} if etag else {},
-            ssl=await self._context_of(key),
-            server_hostname=tls.server_name(key),
-            allow_redirects=False,
-        ) as response:
-            if response.status == 304 and etag:
-                return etag
-            if response.status != 200:
-                raise listing.ListError(f"the response has the status {response.status}")
-            try:
-                body = await response.content.readexactly(listing.MAX_BYTES + 1)
-            except asyncio.IncompleteReadError as whole:
-                body = whole.partial
-        self._take(host, body)
-        return response.headers.get("ETag", "")
+        context = await self._context_of(key)
+        async with asyncio.timeout(CONNECT_WITHIN_S):
+            reader, writer = await list_client.connect(str(host.address), host.list_port, key, context)
+        async with asyncio.timeout(listing.LONG_POLL_S + 2 * CONNECT_WITHIN_S):
+            response = await list_client.request_list(reader, writer, etag)
+        if response.body:
+            self._take(host, response.body)
+        return response.etag
 
     async def _context_of(self, key: str) -> SSLContext:
         """A new key takes the run of a program, which all polls share."""

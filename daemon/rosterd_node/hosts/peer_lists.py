@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING
 
-from rosterd_node.hosts import config, listing, tls
+from rosterd_node.hosts import config, list_client, listing, tls
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -26,26 +26,12 @@ async def lists_at(addresses: Collection[str], key: str) -> dict[str, bytes]:
     async def ask(address: str, context: SSLContext) -> None:
         with contextlib.suppress(OSError, listing.ListError):
             async with asyncio.timeout(WITHIN_S):
-                reader, writer = await asyncio.open_connection(
-                    address, config.LIST_PORT, ssl=context, server_hostname=tls.server_name(key)
-                )
+                reader, writer = await list_client.connect(address, config.LIST_PORT, key, context)
                 lists[address] = b""
-                body = await _request_list(reader, writer)
+                body = (await list_client.request_list(reader, writer)).body
             listing.decode(body)
             lists[address] = body
 
     context = await asyncio.to_thread(tls.client_context, key)
     await asyncio.gather(*(ask(address, context) for address in addresses))
     return lists
-
-
-async def _request_list(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bytes:
-    """The body is empty unless the status is 200."""
-    try:
-        writer.write(f"GET {listing.PATH} HTTP/1.0\r\n\r\n".encode())
-        response = await reader.readexactly(2 * listing.MAX_BYTES)
-    except asyncio.IncompleteReadError as whole:
-        response = whole.partial
-    finally:
-        writer.transport.abort()
-    return response.partition(b"\r\n\r\n")[2]
