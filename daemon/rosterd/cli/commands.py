@@ -703,9 +703,9 @@ def init(
 @_settings
 def run(*, settings: Path | None) -> int:
     """Run the daemon in the foreground."""
-    from rosterd.cli.head_start import render_child
+    from rosterd.cli.head_start import prepare_list_certificate, render_child
 
-    with render_child(settings) as child:
+    with render_child(settings, prepare_list_certificate) as child:
         from rosterd import daemon
 
         daemon.run(settings, child)
