@@ -1,4 +1,4 @@
-"""A Docker host with a balancer and applications, set up as rosterd's quick start or Traefik's would be.
+"""A Docker host with a balancer and applications, set up in the usual way of rosterd or of Traefik.
 
 The host has an engine and a network of its own (`testbed.containers.lab`), so its port 80 and its firewall are not the
 machine's. Requests come from another address on that network.
@@ -99,7 +99,7 @@ class Setup:
     stop: str = "$COMPOSE down --volumes"
 
 
-QUICK_START = Setup(
+ROSTERD = Setup(
     _rosterd_labels,
     json.dumps({"services": {}}),
     ROSTERD_IMAGES,

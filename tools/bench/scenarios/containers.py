@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from testbed.containers.lasting import lasting_connections, start_lasting_app
 from testbed.containers.quick_start import Response, failed
-from tools.bench.docker_host import APP_IMAGE, CAREFUL_TRAEFIK, FIRST_APP, QUICK_START, DockerHost, Setup, docker_host
+from tools.bench.docker_host import APP_IMAGE, CAREFUL_TRAEFIK, FIRST_APP, ROSTERD, DockerHost, Setup, docker_host
 from tools.bench.figures import Figures, rounded
 from tools.bench.scenarios.scenario import Bench, Results, Scenario
 
@@ -97,7 +97,7 @@ def _run(setup: Setup, bench: Bench) -> Results:
             figures |= measure(verb, partial(_end_one, place, verb))
             _up(place, 2, "1")
         figures |= measure("new_tag", partial(_up, place, 2, "2"))
-        if setup is QUICK_START:
+        if setup is ROSTERD:
             figures |= measure("registrar_restart", partial(_restart, place, "rosterd-registrar"))
             figures |= measure("deploy", partial(_deploy, place, "1", 0))
             figures |= measure("broken", partial(_deploy, place, "broken", 1))
@@ -110,6 +110,6 @@ def _run(setup: Setup, bench: Bench) -> Results:
 SCENARIO = Scenario(
     words=("containers",),
     results=("containers",),
-    runs={"rosterd": partial(_run, QUICK_START), "traefik": partial(_run, CAREFUL_TRAEFIK)},
+    runs={"rosterd": partial(_run, ROSTERD), "traefik": partial(_run, CAREFUL_TRAEFIK)},
     limit_s=420,
 )

@@ -1,21 +1,26 @@
 """startup: the time from the first command to the first response on a Docker host, and the balancer's memory.
 
-`cold_` starts with no container and no volume. `app_` is one more site beside a running balancer. Both include the
-start of the application itself. The memory is that of all containers except the applications, with five applications
-(`few_`) and with fifty (`many_`). `pss` is the proportional set size of their processes. `anon` is its part without
-mapped files, which the kernel cannot drop and read again.
+`cold_` starts with the images, but no container and no volume: `rosterd-host init` and `docker compose up -d`, where
+Traefik needs only the latter. `quick_start_` is the same by the README's `rosterctl setup` and `rosterctl deploy`, run
+on the host itself as Traefik's command is. `app_` is one more site beside a running balancer. All include the start of
+the application itself, and none a build.
+
+The memory is that of all containers except the applications, with five applications (`few_`) and with fifty (`many_`).
+`pss` is the proportional set size of their processes. `anon` is its part without mapped files, which the kernel cannot
+drop and read again.
 """
 
 from __future__ import annotations
 
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
 import psutil
 
-from tools.bench.docker_host import APP_IMAGE, FIRST_APP, QUICK_START, SIDECARS, TRAEFIK, DockerHost, Setup, docker_host
+from tools.bench.docker_host import APP_IMAGE, FIRST_APP, ROSTERD, SIDECARS, TRAEFIK, DockerHost, Setup, docker_host
 from tools.bench.figures import Figures, median, spread
 from tools.bench.place import timed
 from tools.bench.scenarios.scenario import Bench, Results, Scenario
@@ -24,6 +29,8 @@ FEW, MANY = 5, 50
 _AT_ONCE = 5
 _PAUSE_S = 1.0
 _SAMPLES = 5
+_QUICK_START = "rosterctl setup --yes; rosterctl deploy --watch 1"
+"""The watch comes after the first response, so it is cut short."""
 
 
 def _cold_starts(bench: Bench, place: DockerHost) -> list[float]:
@@ -34,6 +41,18 @@ def _cold_starts(bench: Bench, place: DockerHost) -> list[float]:
             place.run(place.setup.stop)
         took.append(timed(partial(place.run, place.setup.start), partial(place.until_first_response, FIRST_APP)))
     return took
+
+
+def _quick_start(bench: Bench) -> float:
+    """Return the time from `rosterctl setup` on a new host to the first response, which comes during the deploy."""
+    with docker_host(ROSTERD, bench.log) as place, ThreadPoolExecutor(1) as thread:
+        begin = time.monotonic()
+        commands = thread.submit(place.run, _QUICK_START)
+        try:
+            place.until_first_response(FIRST_APP)
+            return time.monotonic() - begin
+        finally:
+            commands.result()  # its error says why no response came
 
 
 def _start_apps(place: DockerHost, apps: list[str]) -> float:
@@ -98,12 +117,16 @@ def _run(setup: Setup, bench: Bench, *, with_many: bool = True) -> Results:
             time.sleep(_PAUSE_S)
             took.append(_start_apps(place, [app]))
         figures |= spread(took, 0.5, prefix="app_") | _memory(bench, place, "few")
-        if setup is QUICK_START:
+        if setup is ROSTERD:
             figures |= _memory_without_balancer(bench, place)
         if with_many:
             for first in range(few, many, _AT_ONCE):
                 _start_apps(place, apps[first : first + _AT_ONCE])
             figures |= _memory(bench, place, "many")
+    if setup is ROSTERD:
+        figures |= spread([_quick_start(bench) for _ in range(bench.of(3, 1))], 0.5, prefix="quick_start_")
+    elif setup is TRAEFIK:
+        figures["quick_start_p50_s"] = figures["cold_p50_s"]  # it has only that one way
     return {"startup": figures}
 
 
@@ -111,9 +134,9 @@ SCENARIO = Scenario(
     words=("startup",),
     results=("startup",),
     runs={
-        "rosterd": partial(_run, QUICK_START),
+        "rosterd": partial(_run, ROSTERD),
         "rosterd_sidecars": partial(_run, SIDECARS, with_many=False),
         "traefik": partial(_run, TRAEFIK),
     },
-    limit_s=300,
+    limit_s=360,
 )
