@@ -174,7 +174,9 @@ class _Setup:
             )
         elif self.openings:
             _open(self._hosts, self._projects)
-        _warn_of_other_balancers(self._hosts)
+        is_new_cluster = any(step.action is Action.FOUND for step in self._steps)
+        if not is_new_cluster:
+            _warn_of_other_balancers(self._hosts)
 
     def _take(self, step: SetupStep) -> None:
         engine = self._engines[step.url]

@@ -44,6 +44,7 @@ FAILURES = (HostError, TokenError, DockerException, OSError, KeyboardInterrupt)
 
 READY_URL = "http://127.0.0.1:9780/readyz"
 READY_WITHIN_S = 120.0
+READY_POLL_S = 0.02
 CLOSER_LOOK_EVERY_S = 3.0
 LIST_IS_READ_WITHIN_S = 1.0
 
@@ -196,7 +197,7 @@ class Lifecycle:
         began_at = looked_at = time.monotonic()
         started_at = datetime.fromisoformat(self._runner.api.inspect_container(BALANCER)["State"]["StartedAt"])
         while healthy.problem_with(READY_URL):
-            time.sleep(setup.POLL_S)
+            time.sleep(READY_POLL_S)
             if time.monotonic() < looked_at + CLOSER_LOOK_EVERY_S:
                 continue
             _, status, _ = self._runner.in_balancer("rosterd", "status", "--json")
