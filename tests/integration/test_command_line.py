@@ -26,7 +26,7 @@ from click.testing import CliRunner, Result
 from rosterd import __version__
 from rosterd.admin.client import ask, follow
 from rosterd.admin.http.contract import STREAM
-from rosterd.admin.http.listener import MAX_STREAMS
+from rosterd.admin.http.limits import MAX_STREAMS
 from rosterd.cli import app
 from rosterd.errors import DaemonUnreachable
 from rosterd.members.table import EMPTY

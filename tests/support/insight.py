@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable, Collection, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping
+from contextlib import asynccontextmanager, contextmanager
 from itertools import count
 
-from rosterd.admin.server import serving
+from rosterd.admin.http.limits import ConnectionLimits
+from rosterd.admin.http.sockets import listening
+from rosterd.admin.server import Access, serving_on
 from rosterd.admin.sources import DataSources
 from rosterd.model.member import BalancerState
 from rosterd.proxy.runtime_api.master import OldWorker
@@ -55,6 +57,22 @@ def insight(
         old_workers,
         balancers,
     )
+
+
+@asynccontextmanager
+async def serving(
+    listen: str,
+    sources: DataSources,
+    limits: ConnectionLimits | None = None,
+    access: Access | None = None,
+    socket_group: str | None = None,
+) -> AsyncIterator[None]:
+    """Listen and serve at `listen` until the context exits."""
+    async with (
+        listening(listen, socket_group) as sockets,
+        serving_on(sockets, listen, sources, limits or ConnectionLimits(), access or Access()),
+    ):
+        yield
 
 
 @contextmanager

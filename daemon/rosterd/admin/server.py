@@ -9,8 +9,9 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -28,7 +29,8 @@ from rosterd.admin.charts import charts
 from rosterd.admin.event_stream import EventSource
 from rosterd.admin.http.certificate import ListenerCertificate
 from rosterd.admin.http.connection import HEADERS, RateLimiter, client_of
-from rosterd.admin.http.listener import ConnectionLimits, serving_at
+from rosterd.admin.http.limits import ConnectionLimits
+from rosterd.admin.http.listener import accepting
 from rosterd.admin.http.responses import (
     JSON_HEADERS,
     REVALIDATE,
@@ -60,8 +62,6 @@ from rosterd.system.event_loop import in_slices
 D = TypeVar("D")
 T = TypeVar("T")
 
-LIMITS = ConnectionLimits()
-
 OPENAPI = files("rosterd.admin") / "openapi.json"
 
 MAX_SHOWN_NAME = 100
@@ -73,15 +73,10 @@ MAX_NAME = 6 * MAX_NAME_BYTES
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """The host names that requests may use, the group of the unix socket, and the certificate for TLS."""
+    """The host names that requests may use, and the certificate for TLS."""
 
     hosts: tuple[str, ...] = ()
-    socket_group: str | None = None
     certificate: ListenerCertificate | None = None
-
-
-ANYWHERE = Access()
-"""The default: addresses and `localhost`; a unix socket has the daemon's own group; no TLS."""
 
 
 class SharedResponses:
@@ -344,11 +339,11 @@ def _names(listen: str, hosts: Collection[str]) -> frozenset[str] | None:
 
 
 @asynccontextmanager
-async def serving(
-    listen: str, sources: DataSources, limits: ConnectionLimits = LIMITS, access: Access = ANYWHERE
+async def serving_on(
+    sockets: Iterable[socket.socket], listen: str, sources: DataSources, limits: ConnectionLimits, access: Access
 ) -> AsyncIterator[None]:
-    """Serve at `listen` (host:port or unix:PATH) until the context exits. Raises AdminAddressTaken if that fails."""
+    """Serve until the context exits, on sockets that listen at `listen` (host:port or unix:PATH)."""
     limiter = RateLimiter(time.monotonic)
     app = application(sources, limiter, _names(listen, access.hosts), limits.max_streams)
-    async with serving_at(listen, app, limits, access.socket_group, access.certificate):
+    async with accepting(sockets, app, limits, access.certificate):
         yield

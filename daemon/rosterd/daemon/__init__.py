@@ -104,7 +104,7 @@ async def _run(settings_file: Path | None, first: FirstSettings, process: _Proce
         stack.enter_context(handling_signals(stop, reconciler))
         readers = on_demand(settings.proxy, lambda: old_workers.since, stack)
         sources = _data_sources(settings.serf, control, process.history, metrics, readers)
-        await stack.enter_async_context(admin_interface(settings.admin, sources))
+        admin = await stack.enter_async_context(admin_interface(settings.admin))
         _lock(settings.proxy.state_dir, stack)
         deps.installer.file.recover()  # no other daemon runs, so files left beside it do not belong to one
         stack.enter_context(watcher.watching(edits.note))
@@ -127,7 +127,8 @@ async def _run(settings_file: Path | None, first: FirstSettings, process: _Proce
             partial(report_omitted, process.limit, metrics.log_events_omitted),
         )
         alive = notify_alive(deps.notifier, reconciler)
-        tasks = [subscription(settings.serf, listener).run(), alive, *map(kept_running, parts)]
+        admin_server = admin.run(sources, control.is_haproxy_configured)
+        tasks = [subscription(settings.serf, listener).run(), alive, admin_server, *map(kept_running, parts)]
         await run_until_stopped(reconciler, tasks, stop)
         log.info("daemon.stopped")
 

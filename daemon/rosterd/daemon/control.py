@@ -42,6 +42,10 @@ class Control:
             partial(self.feed.serve, self.steering.deploys),
         )
 
+    def is_haproxy_configured(self) -> bool:
+        """Return whether HAProxy has converged once, or has the file from which it can start."""
+        return self.reconciler.startup.is_complete or self.reconciler.config_updater.generation is not None
+
     def report(self) -> Report:
         """Return the present state as one value."""
         loop = self.reconciler

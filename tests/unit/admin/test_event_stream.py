@@ -15,12 +15,11 @@ import pytest
 import pytest_asyncio
 
 from rosterd.admin.http.contract import STREAM
-from rosterd.admin.http.listener import MAX_STREAMS
-from rosterd.admin.server import serving
+from rosterd.admin.http.limits import MAX_STREAMS
 from rosterd.telemetry.events import EventBuffer
 from testbed.loopback import free_port
 from testbed.reports import EARLY
-from tests.support.insight import insight
+from tests.support.insight import insight, serving
 
 LONG = ["x" * 2_000] * 25
 """A value that the history keeps whole. Longer texts and lists are truncated."""

@@ -11,13 +11,12 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families 
 from prometheus_client.parser import text_string_to_metric_families as from_text
 
 from rosterd.admin.metrics import OPENMETRICS, TEXT, MetricsCollector, format_for
-from rosterd.admin.server import serving
 from rosterd.api.overview import overview_of
 from rosterd.model import Change, SetWeight, Transition
 from rosterd.telemetry.metrics import Metrics
 from testbed.loopback import free_port
 from testbed.reports import OLD_WORKER, at_work
-from tests.support.insight import insight
+from tests.support.insight import insight, serving
 
 PROMETHEUS = (
     "application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.5,"

@@ -10,13 +10,12 @@ import aiohttp
 import pytest
 
 from rosterd.admin.page import MAX_SERVERS, MAX_SERVICES, Beside, render, search_in
-from rosterd.admin.server import serving
 from rosterd.api.problems import REMEDIES
 from testbed.loopback import free_port
 from testbed.reports import EARLY
 from tests.page.scenes import HOSTILE, balancers, changed, event, quiet, server, service, troubled
 from tests.support.answers import status_answer
-from tests.support.insight import insight
+from tests.support.insight import insight, serving
 
 NOW = datetime(2026, 11, 25, 16, 30, tzinfo=UTC)
 

@@ -13,7 +13,6 @@ import aiohttp
 import pytest
 import pytest_asyncio
 
-from rosterd.admin.server import serving
 from rosterd.admin.sources import DataSources, Overviews
 from rosterd.admin.tables import StatusTable
 from rosterd.compat import with_old_fields
@@ -26,7 +25,7 @@ from testbed.loopback import free_port
 from testbed.members import record, table_of
 from testbed.reports import NODES, TRAFFIC, at_work, each_status
 from tests.support.answers import members_answer, status_answer
-from tests.support.insight import insight
+from tests.support.insight import insight, serving
 
 REPORT = each_status()
 MANY = 4_000

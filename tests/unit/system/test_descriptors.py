@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from rosterd.admin.http.listener import MAX_CONNECTIONS, MAX_STREAMS, MIN_CONNECTIONS, WANTED_DESCRIPTORS, limits_within
+from rosterd.admin.http.limits import MAX_CONNECTIONS, MAX_STREAMS, MIN_CONNECTIONS, WANTED_DESCRIPTORS, limits_within
 from rosterd.system.process import RESERVED
 
 RAISE = """

@@ -1,8 +1,8 @@
-"""Accepts connections: listening sockets, TLS, and the connection limit.
+"""Accepts connections, with TLS and within the connection limit.
 
 Clients must not be able to exhaust the daemon's descriptors or memory, lock each other out, or delay its shutdown.
 
-- At most `MAX_CONNECTIONS` are open, fewer under a low descriptor limit. To make room, the oldest idle connection is
+- At most `limits.MAX_CONNECTIONS` are open, fewer under a low descriptor limit. To make room, the oldest idle one is
   closed; else one with an incomplete request head; else the one whose response has been unread for longest.
   Responses in progress and event streams are never closed for room: the new connection is.
 - A client that reads nothing between two checks is disconnected. A slow one is not.
@@ -11,23 +11,17 @@ Clients must not be able to exhaust the daemon's descriptors or memory, lock eac
 - asyncio creates the protocol only after the TLS handshake, so until then a `Handshake` stands in for it and counts
   as idle. A signature takes the event loop up to 10 ms, so handshakes have a rate limit of their own, in the order
   of the clients' first bytes.
-- A unix socket never has wider permissions than 660, and gets `socket_group` before the group's permissions.
 """
 
 from __future__ import annotations
 
 import asyncio
 import errno
-import os
-import shutil
 import socket
 import ssl
-import stat
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
-from dataclasses import dataclass
-from pathlib import Path
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import asynccontextmanager, suppress
 from typing import Protocol
 
 import structlog
@@ -35,11 +29,8 @@ from aiohttp import web
 
 from rosterd.admin.http.certificate import ListenerCertificate
 from rosterd.admin.http.connection import ClientConnection, MakeClient, RateLimiter, RequestTimeouts
-from rosterd.errors import AdminAddressTaken
-from rosterd.paths import UNIX_PREFIX
-from rosterd.settings import split_host_port
+from rosterd.admin.http.limits import ConnectionLimits
 from rosterd.system.event_loop import pause
-from rosterd.system.process import RESERVED, left_for_clients
 from rosterd.telemetry.events import RateLimit
 
 log = structlog.get_logger(__name__)
@@ -134,8 +125,6 @@ async def _first_byte(connection: socket.socket) -> None:
         loop.remove_reader(connection)
 
 
-BACKLOG = 128
-
 EXHAUSTED = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 EXHAUSTED_S = 0.2
 """How long accepting pauses when no descriptor is left."""
@@ -178,128 +167,6 @@ async def accept_connections(listener: socket.socket, greet: Greet, admission: A
             await greet(connection)
         except OSError:
             connection.close()  # the peer has already closed it
-
-
-@asynccontextmanager
-async def listening(listen: str, socket_group: str | None) -> AsyncIterator[list[socket.socket]]:
-    """Listen at `listen` (host:port or unix:PATH) until the context exits. Raises AdminAddressTaken if that fails."""
-    sockets: list[socket.socket] = []
-    try:
-        if listen.startswith(UNIX_PREFIX):
-            path = Path(listen.removeprefix(UNIX_PREFIX))
-            await _refuse_if_served(path)
-            sockets = [_unix_socket(path, socket_group)]
-        else:
-            sockets = await _tcp_sockets(*split_host_port(listen))
-    except LookupError as error:
-        raise AdminAddressTaken(
-            f"admin.socket_group {socket_group}: there is no such group; "
-            f"make it with `groupadd --system {socket_group}`, or name another"
-        ) from error
-    except OSError as error:
-        reason = os.strerror(error.errno) if error.errno and error.errno > 0 else str(error)
-        raise AdminAddressTaken(f"admin.listen {listen}: cannot be listened on: {reason}") from error
-    try:
-        yield sockets
-    finally:
-        for each in sockets:
-            each.close()
-
-
-async def _tcp_sockets(host: str, port: int) -> list[socket.socket]:
-    """Return a listening socket for each address of the host."""
-    found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-    sockets: list[socket.socket] = []
-    try:
-        for family, kind, protocol, _, address in dict.fromkeys(found):
-            listener = socket.socket(family, kind, protocol)
-            sockets.append(listener)
-            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            if family == socket.AF_INET6:
-                listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-            listener.setblocking(False)
-            listener.bind(address)
-            listener.listen(BACKLOG)
-    except OSError:
-        for each in sockets:
-            each.close()
-        raise
-    return sockets
-
-
-def _unix_socket(path: Path, group: str | None) -> socket.socket:
-    with suppress(FileNotFoundError):
-        if stat.S_ISSOCK(path.lstat().st_mode):
-            path.unlink()  # left by a daemon that has ended
-    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-    try:
-        listener.setblocking(False)
-        with _umask(0o117 if group is None else 0o177):
-            listener.bind(str(path))
-        if group is not None:
-            _give_to_group(path, group)
-        listener.listen(BACKLOG)
-    except (OSError, LookupError):
-        listener.close()
-        raise
-    return listener
-
-
-def _give_to_group(path: Path, group: str) -> None:
-    try:
-        shutil.chown(path, group=group)
-    except PermissionError as error:
-        raise AdminAddressTaken(
-            f"admin.socket_group {group}: the socket cannot be given to it: {os.strerror(error.errno or 0)}; "
-            "make the daemon's user a member of the group (SupplementaryGroups= under systemd)"
-        ) from error
-    path.chmod(0o660)  # after chown: before it, this mode would have let the daemon's own group in
-
-
-@contextmanager
-def _umask(mask: int) -> Iterator[None]:
-    before = os.umask(mask)
-    try:
-        yield
-    finally:
-        os.umask(before)
-
-
-async def _refuse_if_served(path: Path) -> None:
-    """Raise AdminAddressTaken if another daemon still answers on the socket."""
-    try:
-        _, writer = await asyncio.open_unix_connection(path)
-    except OSError:
-        return
-    writer.close()
-    raise AdminAddressTaken(f"admin.listen unix:{path}: another daemon is listening there")
-
-
-MAX_CONNECTIONS = 200
-MIN_CONNECTIONS = 8
-MAX_STREAMS = 100
-
-WANTED_DESCRIPTORS = MAX_CONNECTIONS + RESERVED
-
-
-@dataclass(frozen=True, slots=True)
-class ConnectionLimits:
-    """The maximum numbers of connections and event streams, and the interface's deadlines in seconds."""
-
-    max_connections: int = MAX_CONNECTIONS
-    max_streams: int = MAX_STREAMS
-    head_s: float = 5.0
-    idle_s: float = 30.0
-    read_check_interval_s: float = 10.0
-    """Time between two checks that clients read their responses."""
-    stop_s: float = 1.0
-    """How long responses in progress may take to finish when the daemon stops."""
-
-
-def limits_within(descriptors: int) -> ConnectionLimits:
-    """Return the limits for a process that may open `descriptors` descriptors."""
-    connections = left_for_clients(descriptors, MAX_CONNECTIONS, MIN_CONNECTIONS)
-    return ConnectionLimits(max_connections=connections, max_streams=min(MAX_STREAMS, connections // 2))
 
 
 class Connection(Protocol):
@@ -410,17 +277,13 @@ class Clients:
 
 
 @asynccontextmanager
-async def serving_at(
-    listen: str,
+async def accepting(
+    sockets: Iterable[socket.socket],
     app: web.Application,
     limits: ConnectionLimits,
-    socket_group: str | None,
     certificate: ListenerCertificate | None,
 ) -> AsyncIterator[None]:
-    """Serve at `listen` (host:port or unix:PATH) until the context exits. Raises AdminAddressTaken if that fails.
-
-    With a certificate, connections speak TLS.
-    """
+    """Serve the connections of listening sockets until the context exits. With a certificate, they speak TLS."""
     runner = web.AppRunner(app, access_log=None, handle_signals=False, shutdown_timeout=limits.stop_s)
     await runner.setup()
     server = runner.server
@@ -434,23 +297,20 @@ async def serving_at(
 
     greet = greet_with(make) if certificate is None else _secure_greeting(certificate, make, clients, limits.head_s)
     limiter = RateLimiter(time.monotonic)
+    parts = [
+        asyncio.create_task(accept_connections(each, greet, clients, limiter), name="visitors") for each in sockets
+    ]
+    parts.append(asyncio.create_task(clients.cut_off_stalled_readers(limits.read_check_interval_s), name="readers"))
+    if certificate is not None:
+        parts.append(asyncio.create_task(certificate.follow(), name="certificate"))
     try:
-        async with listening(listen, socket_group) as sockets:
-            parts = [
-                asyncio.create_task(accept_connections(each, greet, clients, limiter), name="visitors")
-                for each in sockets
-            ]
-            readers = clients.cut_off_stalled_readers(limits.read_check_interval_s)
-            parts.append(asyncio.create_task(readers, name="readers"))
-            if certificate is not None:
-                parts.append(asyncio.create_task(certificate.follow(), name="certificate"))
-            try:
-                yield
-            finally:
-                for part in parts:
-                    part.cancel()
-                clients.cut_off_handshakes()
-                await asyncio.gather(*parts, return_exceptions=True)
+        try:
+            yield
+        finally:
+            for part in parts:
+                part.cancel()
+            clients.cut_off_handshakes()
+            await asyncio.gather(*parts, return_exceptions=True)
     finally:
         await runner.cleanup()
 

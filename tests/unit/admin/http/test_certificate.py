@@ -16,14 +16,15 @@ from structlog.testing import capture_logs
 
 from rosterd.admin.client import ask, follow
 from rosterd.admin.http.certificate import ListenerCertificate, certificate_of
-from rosterd.admin.http.listener import INTERVAL_S, ConnectionLimits
-from rosterd.admin.server import Access, serving
+from rosterd.admin.http.limits import ConnectionLimits
+from rosterd.admin.http.listener import INTERVAL_S
+from rosterd.admin.server import Access
 from rosterd.errors import DaemonUnreachable, SettingsError
 from rosterd.settings import AdminSettings
 from testbed.loopback import free_port
 from testbed.reports import EARLY, at_work
 from tests.support.certificate import Certificate as Made
-from tests.support.insight import insight
+from tests.support.insight import insight, serving
 from tests.support.waiting import until
 
 SMALL = ConnectionLimits(max_connections=3, head_s=30.0, idle_s=30.0)

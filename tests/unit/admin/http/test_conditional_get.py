@@ -9,14 +9,13 @@ import aiohttp
 import pytest
 import pytest_asyncio
 
-from rosterd.admin.server import serving
 from rosterd.model import AdminState, Member, RunningServer
 from rosterd.model.running import CheckFailure
 from rosterd.policy.hold import OVERDUE
 from rosterd.report import Report
 from testbed.loopback import free_port
 from testbed.reports import RUNNING, SEEN, at_work
-from tests.support.insight import insight
+from tests.support.insight import insight, serving
 
 PATHS = ["/v1/status", "/v1/members"]
 

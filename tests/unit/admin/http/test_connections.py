@@ -15,12 +15,12 @@ import pytest_asyncio
 from structlog.testing import capture_logs
 
 from rosterd.admin.http.contract import STREAM
-from rosterd.admin.http.listener import EXHAUSTED_S, ConnectionLimits
-from rosterd.admin.server import serving
+from rosterd.admin.http.limits import ConnectionLimits
+from rosterd.admin.http.listener import EXHAUSTED_S
 from rosterd.telemetry.events import EventBuffer
 from testbed.loopback import free_port
 from testbed.reports import EARLY
-from tests.support.insight import insight
+from tests.support.insight import insight, serving
 from tests.support.waiting import until
 
 SMALL = ConnectionLimits(max_connections=3, head_s=0.2, idle_s=0.2, read_check_interval_s=0.1, stop_s=0.1)

@@ -8,10 +8,10 @@ import aiohttp
 import pytest
 
 from rosterd.admin.http.responses import authority_of, is_allowed
-from rosterd.admin.server import Access, serving
+from rosterd.admin.server import Access
 from testbed.loopback import free_port
 from testbed.reports import EARLY
-from tests.support.insight import insight
+from tests.support.insight import insight, serving
 
 NAMES = frozenset({"balancer", "b1.example.org"})
 

@@ -10,11 +10,10 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from rosterd.admin.http.listener import listening
-from rosterd.admin.server import Access, serving
+from rosterd.admin.http.sockets import listening
 from rosterd.errors import AdminAddressTaken
 from testbed.reports import EARLY
-from tests.support.insight import insight
+from tests.support.insight import insight, serving
 
 
 def mode(path: Path) -> int:
@@ -40,7 +39,7 @@ async def test_socket_has_the_configured_group(tmp_path: Path) -> None:
     path = tmp_path / "admin.sock"
     candidates = [each.gr_gid for each in grp.getgrall()] if os.geteuid() == 0 else os.getgroups()
     gid = next((each for each in candidates if each != os.getegid()), os.getegid())
-    async with serving(f"unix:{path}", insight(lambda: EARLY), access=Access(socket_group=grp.getgrgid(gid).gr_name)):
+    async with serving(f"unix:{path}", insight(lambda: EARLY), socket_group=grp.getgrgid(gid).gr_name):
         assert path.stat().st_gid == gid
         assert mode(path) == 0o660
         connector = aiohttp.UnixConnector(str(path))
