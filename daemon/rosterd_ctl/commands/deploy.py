@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Final
 
-from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads, Recovery, Search
 from rosterd_ctl.commands.releaser import release_version
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message
@@ -25,16 +23,6 @@ from rosterd_ctl.remote.running import PROJECT, HostState
 from rosterd_ctl.state.history import History
 from rosterd_ctl.state.survey import Survey
 from rosterd_ctl.transfer.resolve import resolve_project
-
-NEEDS: Final = Needs(
-    acts_on="the services of {project} in this checkout",
-    follows=tuple(Option),
-    reads=Reads.WHOLE_FILE,
-    connects=Connects.ALL,
-    search=Search.PLACED_AND_RETURNED,
-    recovery=Recovery.BEFORE_PLAN,
-    accepts_empty_name=True,
-)
 
 
 def deploy(

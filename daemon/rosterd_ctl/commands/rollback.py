@@ -2,24 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Final
-
-from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads, Recovery, Search
 from rosterd_ctl.commands.releaser import release_version
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message
 from rosterd_ctl.planning.plan import Request
 from rosterd_ctl.planning.rollback import is_done_by_recovery, rollback_target
-
-NEEDS: Final = Needs(
-    acts_on="all sites and workers of {project}",
-    follows=(Option.NAME, Option.ON),
-    reads=Reads.TARGETS,
-    connects=Connects.ALL,
-    search=Search.PLACED_AND_RETURNED,
-    recovery=Recovery.BEFORE_PLAN,
-    accepts_empty_name=True,
-)
 
 
 def roll_back(session: Session, requested: int | None, *, allows_new_data: bool) -> None:

@@ -13,7 +13,6 @@ from typing import Final
 
 import click
 
-from rosterd_ctl.commands.needs import Connects, Needs, Option, Reads
 from rosterd_ctl.commands.passthrough import calls
 from rosterd_ctl.commands.project import EMPTY_NAME
 from rosterd_ctl.commands.session import Session
@@ -28,14 +27,6 @@ from rosterd_node.hosts.listing import COMPOSE
 from rosterd_node.registrar.labels import PREFIX
 
 COMMANDS: Final = ("maint", "ready")
-NEEDS: Final = Needs(
-    acts_on="one site, on all balancers",
-    follows=(Option.NAME, Option.ENV_FILE),
-    reads=Reads.TARGETS,
-    connects=Connects.ANY,
-    on_replaces_all_hosts=True,
-    accepts_empty_name=True,
-)
 _NODE_ERROR: Final = 10
 """An exit code of `rosterd`. One of its causes is that no balancer has the service."""
 
