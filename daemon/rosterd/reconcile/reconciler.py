@@ -65,6 +65,9 @@ WATCH_EVERY_S = 0.05
 
 DEPLOY_POLL_S = 0.2
 
+STARTING_POLL_S = 0.03
+"""Poll interval while a new HAProxy is expected to start from the file."""
+
 HAND_OVER_WITHIN_S = 1.5
 """The part of a graceful stop that may be spent on restoring weights and checks."""
 
@@ -404,6 +407,8 @@ class Reconciler:
             has_servers = self.decider.has_inherited or any(outcome.decision.lines.values())
             if has_servers or not (config_updater.has_file or self.startup.awaits_servers(self._clock())):
                 await config_updater.write_now(outcome)
+                if self.haproxy.reachability.may_still_start(self._clock()):
+                    self.polls.request_within(STARTING_POLL_S, self._clock())
         elif isinstance(plan, Nothing):
             await self._on_converged(planned, outcome)
             await config_updater.write_soon(outcome)
