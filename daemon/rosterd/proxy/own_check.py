@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import ssl
+import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
@@ -24,6 +26,12 @@ _MAX_ANSWER: Final = 16384
 _FAILURES: Final = (OSError, EOFError, ValueError)
 """ValueError: the response is not one of this protocol."""
 
+_STATUS_LINE: Final = re.compile(rb"HTTP/[0-9]\.[0-9] +([0-9]{3})\s")
+_HEADER_LINE: Final = re.compile(rb"[-!#$%&'*+.^_`|~0-9A-Za-z]+:|[ \t]")
+"""A field, or the continuation of one."""
+
+_CONTEXT_LOCK: Final = threading.Lock()
+
 _OF_A_TEMPLATE: Final = ServerTlsSettings(verify=False)
 
 OwnCheck = Callable[[Server, ServiceSettings], Awaitable[bool]]
@@ -38,6 +46,11 @@ async def passes(server: Server, service: ServiceSettings) -> bool:
     if service.server_tls:
         return await passes_by(service.server_tls, server, service)
     return await passes_by(None, server, service) or await passes_by(_OF_A_TEMPLATE, server, service)
+
+
+async def passes_exactly(server: Server, service: ServiceSettings) -> bool:
+    """Return whether a server passes its service's check with exactly the service's TLS settings."""
+    return await passes_by(service.server_tls, server, service)
 
 
 async def passes_by(tls: ServerTlsSettings | None, server: Server, service: ServiceSettings) -> bool:
@@ -75,7 +88,12 @@ async def _connection(
 
 
 async def tls_context(tls: ServerTlsSettings, protocol: str) -> ssl.SSLContext:
-    return await asyncio.to_thread(_context, tls, protocol, int(time.monotonic() // 60))
+    return await asyncio.to_thread(_shared_context, tls, protocol)
+
+
+def _shared_context(tls: ServerTlsSettings, protocol: str) -> ssl.SSLContext:
+    with _CONTEXT_LOCK:  # or each check of a burst would read the CAs
+        return _context(tls, protocol, int(time.monotonic() // 60))
 
 
 @lru_cache(maxsize=32)
@@ -129,13 +147,20 @@ async def _status_by_h1(
     lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
     writer.write(f"{check.method} {check.path} {version}\r\n{lines}\r\n".encode())
     while True:
-        protocol, _, rest = (await reader.readline()).decode("latin-1").partition(" ")
-        if not protocol.startswith("HTTP/"):
-            raise ValueError("no status line")
-        if (status := int(rest[:3])) >= 200:
+        status = await _read_head(reader)
+        if status >= 200:  # otherwise it is an interim response, such as early hints
             return status
-        while (await reader.readline()).strip():  # the rest of an interim response, such as early hints
-            pass
+
+
+async def _read_head(reader: asyncio.StreamReader) -> int:
+    """Read the head of a response, and return its status. HAProxy too accepts only a complete and valid head."""
+    status_line = _STATUS_LINE.match(await reader.readline())
+    if status_line is None:
+        raise ValueError("no status line")
+    while (line := await reader.readline()) not in (b"\r\n", b"\n"):
+        if not _HEADER_LINE.match(line):
+            raise ValueError("the head is invalid or cut short")
+    return int(status_line[1])
 
 
 async def _status_by_h2(

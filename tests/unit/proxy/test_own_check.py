@@ -55,6 +55,10 @@ async def check(
     ("answer", "settings", "expected"),
     [
         (b"HTTP/1.1 200 OK\r\n\r\n", {}, True),
+        (b"HTTP/1.1 200 OK\r\nServer: x\r\n", {}, False),
+        (b"HTTP/1.1 200 OK\r\nno field\r\n\r\n", {}, False),
+        (b"HTTP/1.1 2000 OK\r\n\r\n", {}, False),
+        (b"HTTP/1.1 200\nServer: x\n\n", {}, True),
         (b"HTTP/1.1 302 Found\r\n\r\n", {}, True),
         (b"HTTP/1.1 401 Login\r\n\r\n", {}, True),
         (b"HTTP/1.1 401 Login\r\n\r\n", {"check": {"path": "/"}}, False),
