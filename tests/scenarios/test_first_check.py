@@ -13,16 +13,29 @@ from rosterd.reconcile.planning.probes import LARGE_BACKEND
 from testbed.balancer import Balancer
 from testbed.polling import until
 from testbed.slow_process import slowed
+from tests.support.rendering import extending
 from tools.bench.played_agent import web_name
 from tools.bench.played_cluster import played_cluster
 
 AN_HOUR = {"interval_s": 3600}
 """A skipped check would not come within any test."""
 
+SHIPPED = extending()
+OWN_OPTION = extending(server_options="maxqueue 1000")
+"""It leaves each first check to HAProxy."""
 
-@pytest.mark.parametrize("members", [1000, LARGE_BACKEND])
-def test_joins_need_no_second_addition_while_haproxy_has_a_fifth_of_a_core(tmp_path_factory, members) -> None:
+
+@pytest.mark.parametrize(
+    ("members", "template"),
+    [
+        pytest.param(1000, SHIPPED, id="medium"),
+        pytest.param(LARGE_BACKEND, SHIPPED, id="large"),
+        pytest.param(LARGE_BACKEND, OWN_OPTION, id="large with probes"),
+    ],
+)
+def test_joins_need_no_second_addition_while_haproxy_has_a_fifth_of_a_core(tmp_path_factory, members, template) -> None:
     with played_cluster(tmp_path_factory.mktemp("s"), members) as cluster, ExitStack() as stack:
+        cluster.daemon.template.write_text(template, encoding="utf-8")
         cluster.daemon.add_settings("max_servers = 5000\n[services.check]\ninterval_s = 3600\n")
         cluster.daemon.start_both()
         (worker,) = cluster.haproxy.workers()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Literal, TypeAlias
 
@@ -36,12 +36,14 @@ class AddServer:
     """Add a server with the options of its line.
 
     HAProxy sends it requests once its first health check has passed. One with an agent check or `init-state` gets
-    weight 0 until then.
+    weight 0 until then. One that `has_passed` the daemon's own check gets requests at once.
     """
 
     service: str
     server: Server
     options: tuple[str, ...]
+    has_passed: bool = field(default=False, compare=False)
+    """Not compared: a worker that has refused a server refuses it in both ways."""
 
     @property
     def name(self) -> str:

@@ -101,6 +101,8 @@ class RunningServer:
     rising: bool = False
     unresolved: bool = False
     """Its host name has no address. HAProxy shows that as maintenance."""
+    checked_by_daemon: bool = False
+    """It is `checked` by the daemon's first check alone. The daemon sets this; HAProxy has no result yet."""
 
     @property
     def has_weight(self) -> bool:

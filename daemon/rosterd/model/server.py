@@ -135,6 +135,8 @@ class ProxyOptions(NamedTuple):
     """Method and path of the HTTP check, such as `GET /health`; empty for any other check."""
     conditional: str = ""
     """The keyword of a line under `.if` that affects servers; empty if there is none."""
+    check_lines: tuple[str, ...] = ()
+    """The lines that may affect what a health check sends or accepts, as written; those under `.if` begin with it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from pathlib import Path
 import structlog
 
 from rosterd.errors import ProxyError, SerfError
-from rosterd.model import Action, Address, Running, RunningServer, ServerKey, Snapshot, Wait
+from rosterd.model import Action, Address, AddServer, Running, RunningServer, ServerKey, Snapshot, Wait
 from rosterd.model.layered import changed_keys
 from rosterd.model.running import CheckFailure
 from rosterd.proxy.reload import Master
@@ -292,6 +292,11 @@ class Observer:
     def note_parked(self, parked: Mapping[str, Mapping[str, None]]) -> None:
         """Note the servers of each service whose weight 0 means standby, not a drain."""
         self._haproxy.note_parked(parked)
+
+    def note_actions(self, done: Iterable[Action], pid: int) -> None:
+        """Note which servers these actions have added to worker `pid` after the daemon's own check."""
+        passed = ((each.service, each.name) for each in done if isinstance(each, AddServer) and each.has_passed)
+        self._haproxy.note_passed(passed, pid)
 
     def note_desired(self, outcome: Outcome) -> None:
         """Drop the overrides that a new worker should not get back: those of servers that are no longer desired.

@@ -27,7 +27,7 @@ from rosterd.members.table import Table
 from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Running, Runtime, Server
 from rosterd.policy.rules import AddressRules
 from rosterd.proxy.installer import Applied, Installer
-from rosterd.proxy.own_check import OwnCheck, passes
+from rosterd.proxy.own_check import OwnCheck, passes, passes_exactly
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.catalog import Catalog
 from rosterd.reconcile.claims_file import ClaimsFile
@@ -36,12 +36,13 @@ from rosterd.reconcile.decider import Decider
 from rosterd.reconcile.decision_events import log_staleness
 from rosterd.reconcile.features import Certificates, TrafficSteering
 from rosterd.reconcile.file_reloads import FileReloads
+from rosterd.reconcile.first_checks import FirstChecks
 from rosterd.reconcile.health import CheckDetails, HealthHistory, without_unwanted
 from rosterd.reconcile.heir_checks import HeirChecks
 from rosterd.reconcile.journal import Journal, log_drift, log_not_applied
 from rosterd.reconcile.observer import MIN_SERVERS, AgentListener, Observer, PollSchedule
 from rosterd.reconcile.overdue_checks import OverdueChecks
-from rosterd.reconcile.planning.diff import is_settled
+from rosterd.reconcile.planning.diff import OWN_CHECK, is_settled
 from rosterd.reconcile.planning.outcome import Goal, Outcome
 from rosterd.reconcile.planning.planner import Planned, Planner, WorkerState
 from rosterd.reconcile.runtime_updater import RuntimeUpdater
@@ -98,6 +99,7 @@ class Dependencies:
     round_trips: RoundTrips
     record: Callable[[Outcome, float], None]
     own_check: OwnCheck = passes
+    first_check: OwnCheck = passes_exactly
     min_servers: int = MIN_SERVERS
     steps: LongSteps = field(default_factory=LongSteps)
 
@@ -164,6 +166,7 @@ class Reconciler:
         self.overdue = OverdueChecks(
             socket=deps.runtime, membership=membership, own_check=deps.own_check, changed=self._poll_at_once
         )
+        self.first_checks = FirstChecks(deps.first_check, self.wakeup.set, clock)
         self.unauthorized = UnauthorizedChecks(deps.runtime, rollout.newest.settings.proxy.state_dir)
         self.updater = RuntimeUpdater(deps.runtime, metrics)
         self.config_updater = ConfigUpdater(
@@ -200,6 +203,7 @@ class Reconciler:
             self.config_updater.cancel_reload()
             return
         planned = await self._plan(goal, now)
+        self._follow_first_checks(planned, goal)
         await self._apply(planned, goal)
         await self._reload_for_files(planned.plan, goal)
 
@@ -365,6 +369,7 @@ class Reconciler:
             certificate=self._certificates.reason_to_reload(running.pid) if running else "",
             polled_at=self.observer.polled_at,
             lost_checks=self.overdue.take_lost(),
+            first_checks=self.first_checks.results(),
         )
         if not worker.by_reload:  # a reload can only set the configured weights
             goal = await self._weigh(goal, now)
@@ -397,6 +402,12 @@ class Reconciler:
 
     # --- apply -----------------------------------------------------------------------------------------------------
 
+    def _follow_first_checks(self, planned: Planned, goal: Goal) -> None:
+        """Begin the first checks that the step of this pass waits for. An edit on trial has none."""
+        step = planned.meanwhile if isinstance(planned.plan, Reload) else planned.plan
+        waits = step.waits if isinstance(step, Runtime | Reload) else ()
+        self.first_checks.follow(waits, goal.proven or goal.outcome)
+
     async def _apply(self, planned: Planned, goal: Goal) -> None:
         plan, outcome, config_updater = planned.plan, goal.outcome, self.config_updater
         if isinstance(plan, Reload):
@@ -428,7 +439,8 @@ class Reconciler:
         running, actions = self.haproxy.running, step.actions
         partial_query = self.polls.servers_after(running, actions, step.waits)
         if running is None or not actions:
-            self.polls.request(self._clock())
+            if not _only_awaits_own_checks(step):  # these wake the loop, and a poll would delay their servers
+                self.polls.request(self._clock())
             return
         sent_at = self._clock()
         try:
@@ -440,6 +452,7 @@ class Reconciler:
             effect = "HAProxy is reloaded instead" if self.updater.prefers_reload else rereads
             log.error("runtime.failed", error=str(error), effect=effect)
             return
+        self.observer.note_actions(done, running.pid)
         with self._logging_overrides():
             await self.observer.see(after, sent_at)
         if not done:
@@ -566,6 +579,7 @@ class Reconciler:
             stopped.cancel()
             self.overdue.close()
             self.heirs.close()
+            self.first_checks.cancel()
             await self.config_updater.close()
 
     async def _reconcile_guarded(self, stopped: asyncio.Task[bool]) -> float:
@@ -684,10 +698,15 @@ def _indexes_of(table: Table, outcome: Outcome) -> tuple[object, ...]:
     return table.alive_at, outcome.decision.taken
 
 
+def _only_awaits_own_checks(step: Runtime | Reload) -> bool:
+    return bool(step.waits) and all(wait.what == OWN_CHECK for wait in step.waits)
+
+
 def _only_awaits_first_checks(done: Iterable[Action], running: Running) -> bool:
     """True if all actions added servers that are still unchecked: the next step then depends on a later poll."""
     return all(
         isinstance(action, AddServer)
+        and not action.has_passed
         and (server := running.backends.get(action.service, {}).get(action.name)) is not None
         and not server.checked
         for action in done

@@ -140,6 +140,7 @@ class HAProxyState:
         """The servers whose check has ever passed, in the order in which that was seen."""
         self._servers = _SeenServers()
         self._standby = _Standby()
+        self._passed = _PassedOwnCheck()
         self._members_only = MembersOnly()
         self._generation_of: Running | None = None
         self._has_seen = False
@@ -163,7 +164,7 @@ class HAProxyState:
         own_weights: frozenset[str] = frozenset(),
     ) -> None:
         self.reachability.answers(now)
-        self.running = running = self._standby.marked(running)
+        self.running = running = self._passed.marked(self._standby.marked(running))
         newest = running.pid, running.structure, running.backends, template_servers, own_weights
         if newest == self._newest:
             return
@@ -175,7 +176,7 @@ class HAProxyState:
 
     def see_by_master(self, running: Running, template_servers: frozenset[ServerKey] = frozenset()) -> None:
         """Take the servers as read through the master, while no command reaches the worker."""
-        self._see_servers(self._standby.marked(running), template_servers)
+        self._see_servers(self._passed.marked(self._standby.marked(running)), template_servers)
         self.running = None
 
     def see_last(
@@ -195,6 +196,10 @@ class HAProxyState:
     def note_parked(self, parked: Mapping[str, Mapping[str, None]]) -> None:
         """Note the servers of each service that are on standby with weight 0, for the next observation."""
         self._standby.parked = parked
+
+    def note_passed(self, keys: Iterable[ServerKey], pid: int) -> None:
+        """Note the servers that worker `pid` got after they had passed the daemon's check, for the next observation."""
+        self._passed.add(keys, pid)
 
     def forget(self) -> None:
         self.running = None
@@ -256,6 +261,43 @@ class _Standby:
 def _marked(server: RunningServer, *, is_parked: bool) -> RunningServer:
     standby = is_parked and server.weight == 0
     return server if standby == server.standby else replace(server, standby=standby)
+
+
+class _PassedOwnCheck:
+    """Marks the servers as checked that have passed the daemon's first check, until HAProxy has a result of its own.
+
+    That takes a whole interval, during which deploys, holds and the status would take them for servers without a check.
+    """
+
+    def __init__(self) -> None:
+        self._pid = 0
+        self._servers: dict[ServerKey, RunningServer | None] = {}
+        """Each one as it was last marked. Later stages skip a server that is the same object."""
+
+    def add(self, keys: Iterable[ServerKey], pid: int) -> None:
+        if pid != self._pid:
+            self._pid, self._servers = pid, {}
+        self._servers.update(dict.fromkeys(keys))
+
+    def marked(self, running: Running) -> Running:
+        """Return the observation with these servers marked, and forget those that need it no more."""
+        last, self._servers = self._servers, {}
+        if not last or running.pid != self._pid:
+            return running
+        changes: dict[str, dict[str, RunningServer]] = {}
+        for (service, name), before in last.items():
+            seen = running.backends.get(service, {}).get(name)
+            if seen is None:
+                continue
+            if seen.checked_by_daemon:  # a poll of some servers takes the others from the last observation
+                self._servers[service, name] = seen
+            elif not seen.checked:
+                server = replace(seen, checked=True, checking=False, checked_by_daemon=True)
+                if before is not None and before == server:
+                    server = before
+                self._servers[service, name] = changes.setdefault(service, {})[name] = server
+        marked = {service: with_changes(running.backends[service], servers) for service, servers in changes.items()}
+        return replace(running, backends={**running.backends, **marked}) if marked else running
 
 
 class _SeenServers:

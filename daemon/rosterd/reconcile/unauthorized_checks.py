@@ -119,6 +119,7 @@ def _one_server_each(services: Iterable[str], running: Running, revision: Config
         of_template = revision.template_servers[service]
         static = revision.table.by_name[service].static_servers
         for name, server in running.backends.get(service, {}).items():
-            if server.up and not server.check_off and (name not in of_template or name in map(static_name, static)):
+            has_status = server.up and not (server.check_off or server.checked_by_daemon)
+            if has_status and (name not in of_template or name in map(static_name, static)):
                 yield service, server.id
                 break

@@ -33,7 +33,14 @@ from rosterd.model import (
 )
 from rosterd.model.layered import between_common_ends
 from rosterd.proxy.config_text.host_map import hosts_in
-from rosterd.proxy.config_text.lines import ConfigLine, ConfigSection, SectionText, section_texts, template_numbers
+from rosterd.proxy.config_text.lines import (
+    SECTIONS,
+    ConfigLine,
+    ConfigSection,
+    SectionText,
+    section_texts,
+    template_numbers,
+)
 from rosterd.proxy.config_text.steering_lines import is_use_server
 from rosterd.proxy.config_text.wait_lines import is_wait_listener, wait_server_at_run_time
 from rosterd.proxy.runtime_api.responses import Recent
@@ -50,7 +57,14 @@ _AFFECTING_SERVERS = frozenset({"server", "default-server", "balance", "hash-typ
 _USUAL_PATH = re.compile(r',"(/[^"]*)"\)\]$')
 """The default of the lookup by which the shipped template gives a single server another check."""
 
-_WITH_OPTIONS = frozenset({"default-server", "balance", "hash-type", "cookie", "option", "http-check"})
+_AFFECTING_CHECKS = frozenset(
+    {"mode", "source", "http-check", "tcp-check", "external-check", "use-fcgi-app", "defaults", "backend", "listen"}
+)
+"""Lines that affect health checks, besides options and timeouts. A heading does if it stands under `.if`."""
+
+_WITH_OPTIONS = frozenset(
+    {"default-server", "balance", "hash-type", "cookie", "option", "no", "default", "timeout"}
+).union(_AFFECTING_CHECKS - SECTIONS)
 """Lines that may change the `ProxyOptions` of a section."""
 
 
@@ -94,6 +108,15 @@ def _with_line(
 ) -> ProxyOptions:
     if is_conditional and all_words[0] in _AFFECTING_SERVERS:
         options = options._replace(conditional=all_words[0])
+    if _affects_checks(all_words):
+        line = " ".join((".if", *written) if is_conditional else written)
+        options = options._replace(check_lines=(*options.check_lines, line))
+    return _with_setting(options, written, all_words, is_conditional=is_conditional)
+
+
+def _with_setting(
+    options: ProxyOptions, written: Sequence[str], all_words: Sequence[str], *, is_conditional: bool
+) -> ProxyOptions:
     match all_words:
         case ["default-server", *_]:
             added = written[1:]
@@ -116,6 +139,16 @@ def _with_line(
         case ["option", "tcp-check"]:
             options = options._replace(check_request="")
     return options
+
+
+def _affects_checks(words: Sequence[str]) -> bool:
+    match words:
+        case ["option", name, *_] | ["no" | "default", "option", name, *_]:
+            return name.endswith(("chk", "-check"))  # httpchk, mysql-check and so on
+        case ["timeout", name, *_]:
+            return name == "check"
+        case _:
+            return words[0] in _AFFECTING_CHECKS
 
 
 @dataclass(frozen=True, slots=True)

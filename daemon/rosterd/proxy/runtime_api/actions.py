@@ -14,7 +14,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import groupby
+from itertools import chain, groupby
 from typing import Literal, TypeAlias
 
 from rosterd.errors import ProxyGarbled
@@ -109,12 +109,17 @@ def commands_of(actions: Sequence[Action]) -> Iterator[tuple[int, str]]:
     """Yield the commands in the order of sending, each with the position of its action.
 
     Servers that are added in a row get their weights together, at the end. HAProxy runs one command in each turn of its
-    event loop, and the turns become long once a first server lets the waiting requests in.
+    event loop, and the turns become long once a first server lets the waiting requests in. For the same reason, servers
+    that have passed the daemon's check are all added before the first one is enabled.
 
     Probes that have passed are deleted after everything else, since each deletion waits until all threads are idle.
     """
     deletions = []
-    for _, row in groupby(enumerate(actions), key=lambda item: isinstance(item[1], AddServer)):
+    for (_, has_passed), row in groupby(enumerate(actions), key=lambda item: _kind_of_row(item[1])):
+        if has_passed:
+            commands = [[(position, line) for line in lines_of(action)] for position, action in row]
+            yield from chain.from_iterable(zip(*commands, strict=True))
+            continue
         weights = []
         for position, action in row:
             lines = list(lines_of(action))
@@ -125,6 +130,11 @@ def commands_of(actions: Sequence[Action]) -> Iterator[tuple[int, str]]:
             yield from ((position, line) for line in lines)
         yield from weights
     yield from deletions
+
+
+def _kind_of_row(action: Action) -> tuple[bool, bool]:
+    """Return whether the action adds a server, and whether that has passed the daemon's check."""
+    return (True, action.has_passed) if isinstance(action, AddServer) else (False, False)
 
 
 def _of_server(action: ServerChange, label: str) -> tuple[str, ...]:
@@ -204,8 +214,13 @@ def _words(action: OneLine, label: str) -> tuple[str, ...]:
 def _addition(action: AddServer, label: str) -> Iterator[str]:
     server = action.server
     words = ("add", "server", label, _endpoint(server.address, server.port))
-    # HAProxy keeps the weight of `add server` as the initial weight; the next command sets the weight to 0.
+    # HAProxy keeps the weight of `add server` as the initial weight, whatever later commands set.
     yield _line(*words, "id", str(server.id), "weight", str(server.weight), *action.options)
+    if action.has_passed:
+        # In this order: maintenance with a weight and an enabled check would look like a manual override.
+        yield _line("enable", "server", label)
+        yield _line("enable", "health", label)
+        return
     has_check, has_agent = "check" in action.options, "agent-check" in action.options
     # `enable health` gives a server the state that its line names with `init-state`, which may be up.
     is_stopping = has_check and not has_agent and "init-state" not in action.options

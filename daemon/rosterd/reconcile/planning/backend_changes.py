@@ -36,7 +36,7 @@ from rosterd.model.running import WAIT_SERVER, WAIT_SERVER_ID
 from rosterd.proxy.config_text.parser import section_names
 from rosterd.proxy.runtime_api.actions import is_word
 from rosterd.proxy.runtime_api.master import BACKENDS_SINCE, version_of
-from rosterd.reconcile.planning.diff import FIRST_CHECK
+from rosterd.reconcile.planning.diff import FIRST_CHECK, OWN_CHECK
 from rosterd.reconcile.planning.running_config import RunningConfig
 
 
@@ -131,7 +131,7 @@ def awaiting_traffic(plan: Plan, running: Running) -> frozenset[str]:
     """Return the services of which no server takes traffic before its first check has a result."""
     if isinstance(plan, Nothing):
         return frozenset()
-    awaited = frozenset(wait.service for wait in plan.waits if wait.what == FIRST_CHECK)
+    awaited = frozenset(wait.service for wait in plan.waits if wait.what in (FIRST_CHECK, OWN_CHECK))
     come = {each.service for each in plan.actions if isinstance(each, SetWeight) and each.weight > 0}
     return frozenset(
         name for name in awaited - come if not any(each.serves for each in running.backends.get(name, {}).values())

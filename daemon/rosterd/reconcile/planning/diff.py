@@ -5,6 +5,7 @@ not a difference. A change that this HAProxy cannot take at run time is a reason
 
 - A new server has its weight at once, and HAProxy sends it no request before its first check has passed. One with an
   agent check or `init-state`, or whose addition was interrupted, gets its weight after that check.
+- In a burst or a large backend, the daemon checks new servers before it adds them: see `own_checks`.
 - A server whose first check HAProxy has skipped gets a probe, which makes that check: see `probes`.
 - A server whose check hangs although it responds again is removed and added anew: nothing else ends that check.
 - A server is removed in steps: weight 0, maintenance, deletion. The last two wait for its requests to finish, up to the
@@ -58,8 +59,10 @@ from rosterd.proxy.config_text import add_server
 from rosterd.proxy.runtime_api.actions import MAX_OPTIONS
 from rosterd.reconcile.planning import probes
 from rosterd.reconcile.planning.dirty_set import DirtySet
+from rosterd.reconcile.planning.own_checks import MIN_BURST, OwnChecks, Verdict
 
 FIRST_CHECK = "its first check"
+OWN_CHECK = "its first check, by rosterd"
 REPLACEMENT = "another server to take its traffic"
 NEXT_STEP = "the next step"
 
@@ -99,6 +102,8 @@ class PlanningContext:
     """Services whose servers keep their clients at weight 0, so that only maintenance drains them."""
     returning: Container[ServerKey] = ()
     """Servers that leave maintenance as up, since a deploy has only kept them behind a new version."""
+    own_checks: OwnChecks | None = None
+    """None if HAProxy makes all first checks."""
     polled_at: float = math.inf
     dirty: DirtySet = field(default_factory=DirtySet)
     """The previous diff, used as a cache."""
@@ -132,6 +137,8 @@ class RuntimeStep:
         self.reasons = list(reasons)
         self._unused_probes = set(running.probes)
         self._new_probes = Counter[str]()
+        self._is_burst = False
+        self._passed: list[AddServer] = []
         self._config_differs = bool(reasons)
         self._desired = desired
         self._running = running
@@ -170,8 +177,12 @@ class RuntimeStep:
                 else:
                     self._remove_step(backend.service, found[name])
         self.actions += (RemoveProbe(*key) for key in sorted(self._unused_probes))
-        for addition in additions:  # last, because they are slow, and a drain is more urgent
+        # Additions come last, because they are slow, and a drain is more urgent. Those that serve at once lead them.
+        first_addition = len(self.actions)
+        self._is_burst = sum(len(new) for _, _, new in additions) >= MIN_BURST
+        for addition in additions:
             self._add_new(*addition)
+        self.actions[first_addition:first_addition] = self._passed
 
     # --- servers to add or to update ----------------------------------------------------------------------------
 
@@ -187,23 +198,42 @@ class RuntimeStep:
             self.reasons.append(Reason(ReasonKind.SERVER_ADDED, detail))
             return
         for server in new[:limit]:
-            self._add(backend.service, server, with_probe=len(found) >= probes.LARGE_BACKEND)
+            self._add(backend.service, server, is_large=len(found) >= probes.LARGE_BACKEND)
         self.waits += (Wait(backend.service, server.name, NEXT_STEP) for server in new[limit:])
 
-    def _add(self, service: str, server: Server, *, with_probe: bool) -> None:
+    def _add(self, service: str, server: Server, *, is_large: bool) -> None:
         addition = add_server.addition(self._desired.contents, service, server.name, self._running.version)
         if addition.obstacle:
             detail = f"{service}/{server.name} at {server.address} port {server.port}: {addition.obstacle}"
             self.reasons.append(Reason(ReasonKind.SERVER_ADDED, detail))
             return
+        action = AddServer(service, server, addition.options)
+        match self._own_verdict(action, may_begin=is_large or self._is_burst):
+            case Verdict.PENDING:
+                self.waits.append(Wait(service, server.name, OWN_CHECK))
+            case Verdict.PASSED:
+                self._passed.append(replace(action, has_passed=True))
+            case Verdict.LEFT_TO_HAPROXY:
+                self._add_unchecked(action, with_probe=is_large)
+
+    def _own_verdict(self, action: AddServer, *, may_begin: bool) -> Verdict:
+        """The daemon knows the check of the desired configuration, so it stands in only for a worker that runs that."""
+        own_checks = self._context.own_checks
+        runs_desired = not self._config_differs and self._desired.structure == self._running.structure
+        if own_checks and runs_desired and _takes_traffic(action.server) and action not in self._context.refused:
+            return own_checks.verdict(action.service, action.server, may_begin=may_begin)
+        return Verdict.LEFT_TO_HAPROXY
+
+    def _add_unchecked(self, action: AddServer, *, with_probe: bool) -> None:
+        service, server = action.service, action.server
         has_old_probe = (service, server.name) in self._running.probes  # it is removed in this step
-        if with_probe and _takes_traffic(server) and "check" in addition.options and not has_old_probe:
+        if with_probe and _takes_traffic(server) and "check" in action.options and not has_old_probe:
             self._probe(service, server, waited_s=0.0)
-        if self._act(AddServer(service, server, addition.options)):
+        if self._act(action):
             state = state_in_haproxy(server)
             if state is not AdminState.READY:
                 self._act(SetState(service, server.name, state))
-            if server.weight > 0 and not _HAVE_CHECK.isdisjoint(addition.options):
+            if server.weight > 0 and not _HAVE_CHECK.isdisjoint(action.options):
                 self.waits.append(Wait(service, server.name, FIRST_CHECK))
 
     def _update(self, service: str, server: Server, found: RunningServer) -> None:
@@ -426,7 +456,7 @@ def is_settled(plan: Plan, slow_first_checks: Collection[ServerKey] = ()) -> boo
             return (wait.service, wait.name) not in slow_first_checks
         if wait.what == REPLACEMENT:
             return wait.service not in slow_services
-        return wait.what == NEXT_STEP
+        return wait.what in (OWN_CHECK, NEXT_STEP)
 
     return not plan.actions and not any(map(ends_soon, plan.waits))
 

@@ -55,6 +55,7 @@ from rosterd.reconcile.planning.diff import (
     without_manual_drains,
 )
 from rosterd.reconcile.planning.outcome import Goal, Outcome
+from rosterd.reconcile.planning.own_checks import CheckResult, OwnChecks
 from rosterd.reconcile.planning.running_config import RunningConfig, template_servers_of, text_of, text_on_disk
 from rosterd.reconcile.planning.transitions import Transitions
 from rosterd.reconcile.state import Membership
@@ -380,6 +381,8 @@ class WorkerState:
     certificate: str = ""
     polled_at: float = math.inf
     lost_checks: frozenset[ServerKey] = frozenset()
+    first_checks: Mapping[ServerKey, CheckResult] = field(default_factory=dict)
+    """The first checks that the daemon has begun."""
 
 
 class Planner:
@@ -477,6 +480,7 @@ class Planner:
                 overtaken=transitions.overtaken,
                 lost=worker.lost_checks,
                 refused=worker.refused,
+                own_checks=None if on_trial else OwnChecks(outcome, worker.first_checks),
                 polled_at=worker.polled_at,
                 dirty=transitions.dirty,
                 members_only=self._members_only,

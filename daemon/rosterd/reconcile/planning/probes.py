@@ -6,6 +6,7 @@ large HAProxy loses that race most of the time.
 
 A probe is a copy of the server with a short `inter`, so its check soon comes however slow HAProxy is. It stays in
 maintenance and never gets a request. When its check has passed, the server is marked up and the probe is deleted.
+A server that has passed the daemon's own check needs none: see `own_checks`.
 """
 
 from __future__ import annotations
@@ -16,8 +17,8 @@ from rosterd.model import AddProbe, Options, RemoveProbe, Server
 from rosterd.model.running import Probe, ProbeResult
 
 LARGE_BACKEND: Final = 3000
-"""Each command searches the backend's list of servers. Among this many the check is usually skipped, so a server is
-added together with its probe."""
+"""Each command searches the backend's list of servers. Among this many the check is usually skipped, so a server
+that the daemon has not checked is added together with its probe."""
 
 MIN_INTERVAL_S: Final = 0.01
 MAX_INTERVAL_S: Final = 1.0

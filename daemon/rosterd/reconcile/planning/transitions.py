@@ -68,8 +68,8 @@ class Transitions:
 
     def note_actions(self, done: Iterable[Action], now: float) -> None:
         """HAProxy times a first check from the addition, which comes before the first plan with that server."""
-        additions = (action for action in done if isinstance(action, AddServer) and "check" in action.options)
-        if added := {(action.service, action.name): now for action in additions}:
+        additions = (action for action in done if isinstance(action, AddServer) and not action.has_passed)
+        if added := {(action.service, action.name): now for action in additions if "check" in action.options}:
             self.unchecked = {**self.unchecked, **added}
             self._last_added = list(added)
 
