@@ -7,8 +7,10 @@ A container cannot remove its own volumes, so this program empties them, and the
 from __future__ import annotations
 
 import argparse
+import atexit
 import contextlib
 import fcntl
+import gc
 import gzip
 import io
 import json
@@ -334,6 +336,7 @@ def _described() -> dict[str, str | None] | None:
 
 
 def main() -> int:
+    atexit.register(gc.freeze)  # else Python spends its last collections on every object of every module
     parser = argparse.ArgumentParser(prog="rosterd-host")
     parser.add_argument("command", choices=("init", "join", "up", "restore", "leave", "token", "firewall"))
     for option in ("--name", "--address", "--settings", "--registrar-image", "--balancer-image"):
