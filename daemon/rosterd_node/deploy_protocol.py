@@ -59,6 +59,13 @@ class Request:
     """The time for a HEALTHCHECK to pass, if that is more than `wait_s`."""
     admits: bool = False
     """The client wants `Verb.ADMIT`."""
+    grace_period_s: float = 0.0
+    """How long a site that is stopped first may take for the writes that it has begun, before requests are held."""
+    is_in_place: bool = False
+    """The site keeps its containers, and is judged while the client replaces workers that it uses.
+
+    Give `only_recovers` too, and no containers in the first report. A balancer before 0.7.0 then does nothing.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,6 +187,8 @@ class Answer:
     aftermath: Aftermath = Aftermath()
     may_probe: bool | None = None
     """The containers that are starting pass the balancers' health checks. None from a balancer before 0.7.0."""
+    is_in_place: bool = False
+    """The balancer has understood that field of the request."""
 
 
 Message = Report | Renew | Cancel | Progress | Answer

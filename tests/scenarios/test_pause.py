@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import socket
+from contextlib import ExitStack
+
 import pytest
 
 from rosterd.releases.script import engines_in
@@ -14,18 +17,24 @@ from tests.support.deploying import DECLARED, MAX_STEPS, LocalEngine, ask
 cluster = deploying.cluster
 
 
-def release(site, on_start, on_restore=None):
+def release(site, on_start, on_restore=None, *, grace_period_s=0.0, on_message=lambda _: None):
     """Return the last answer and all messages. Each action follows the stop of the version that has run."""
     deploys = Deploys(Host("", LocalEngine(site.balancer.daemon), "web1", "", "", ""))
-    request = Request("shop/app", "ann", ("web1",), Judging(600, watch_s=3), stops_first=True)
+    request = Request(
+        "shop/app", "ann", ("web1",), Judging(600, watch_s=3), stops_first=True, grace_period_s=grace_period_s
+    )
     actions, state, messages = {Verb.START: on_start, Verb.RESTORE: on_restore}, "", []
 
     def report():
         return Report(number, state, request, engines_in(site.report(), is_approved=True))
 
+    def show(message):
+        messages.append(message)
+        on_message(message)
+
     with deploys.site() as number:
         for _ in range(MAX_STEPS):
-            answer = deploys.request(report, messages.append, patience_s=30)
+            answer = deploys.request(report, show, patience_s=30)
             state = answer.state
             if answer.exit_code is not None:
                 return answer, "\n".join(messages)
@@ -52,6 +61,34 @@ def test_old_version_is_the_measure_without_any_visitor(cluster, new, old, expec
     )
     assert expected.new_failure in found.new_failure
     assert expected.old_failure in found.old_failure
+
+
+def test_the_pause_waits_for_running_writes_but_not_for_reads_or_later_writes(cluster):
+    [balancer], site = cluster(replicas=1, statuses={"GET /events": "hang"})
+    statuses = []
+
+    def begin(request, rest=""):
+        connection = stack.enter_context(socket.create_connection((balancer.address, balancer.haproxy.port), 30))
+        running = sessions()
+        connection.sendall(f"{request} HTTP/1.1\r\nHost: shop\r\n{rest}\r\n".encode())
+        balancer.until(lambda: sessions() > running, f"{request} to reach its server")
+        return connection
+
+    def sessions():
+        return balancer.haproxy.ask("show sess").count(" be=shop ")
+
+    def finish_upload(message):
+        if "1 write in progress" in message and not statuses:
+            statuses.append(ask(balancer, "GET /").status)
+            begin("PUT /later", "Content-Length: 2\r\n")
+            upload.sendall(b"ok")
+            statuses.append(int(upload.recv(100).split()[1]))
+
+    with ExitStack() as stack:
+        begin("GET /events")
+        upload = begin("PATCH /upload", "Content-Length: 2\r\n")
+        answer, messages = release(site, lambda: site.start("2"), grace_period_s=600, on_message=finish_upload)
+    assert (answer.exit_code, statuses) == (0, [200, 200]), messages
 
 
 def test_requests_that_time_out_in_the_pause_are_counted_once(cluster):

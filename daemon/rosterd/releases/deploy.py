@@ -5,7 +5,11 @@
 
 A site that awaits approval stays at PASSED until its whole project has passed. If a site may run only once, the
 balancers hold its requests from PAUSE on, and RESUME awaits the old version's return. That version is rehearsed
-before its stop, as the measure for the new one, and for itself on the data that the new one leaves.
+before its stop, as the measure for the new one, and for itself on the data that the new one leaves. Before the
+pause, the writes that are running get the site's grace period to end.
+
+A deploy in place judges a site whose workers are replaced. It takes the steps of a site that is stopped first, with
+the same rehearsal and verdict, but holds no request. Its commands START and RESTORE are about those workers.
 
 If LOCK finds a deploy whose client has died, it enters that one at WATCH or UNDO, and begins its own after END.
 
@@ -30,7 +34,7 @@ from rosterd.releases.rehearsal import FRONT_PAGE, HEALTH_CHECK, Tried
 from rosterd.releases.standing import Conflict, Standing
 from rosterd.releases.startup import Startup
 from rosterd.releases.switch import MAX_CLOSED, MAX_REPLICAS, Phase, Switch
-from rosterd.releases.verdict import MAX_WATCH_S, Verdict
+from rosterd.releases.verdict import HANG_S, MAX_WATCH_S, Verdict
 from rosterd_node import advice
 from rosterd_node.deploy_protocol import Aftermath, Command, Container, Engines, Verb
 from rosterd_node.route_syntax import check_path
@@ -50,6 +54,8 @@ SETTLE_S: Final = 15.0
 END_S: Final = 5.0
 PAUSE_S: Final = 5.0
 """While new requests are held, running ones get this long to end. A WebSocket never would."""
+BRIEF_S: Final = 1.0
+"""A shorter wait is not worth a message."""
 
 MAX_PATH: Final = 500
 """It has to fit into a Serf query."""
@@ -121,6 +127,7 @@ class Options:
     closes: tuple[str, ...] = ()
     start_s: float = 0.0
     admits: bool = False
+    grace_period_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,6 +157,10 @@ class Deploy:
     aftermath: Aftermath = field(default_factory=Aftermath)
 
     @property
+    def is_in_place(self) -> bool:
+        return self.switch.is_in_place
+
+    @property
     def is_recovery(self) -> bool:
         """True while it finishes or undoes the deploy of an earlier run."""
         return self.switch.id != self.options.switch.id
@@ -157,6 +168,8 @@ class Deploy:
     @property
     def wanted_states(self) -> Mapping[str, AdminState]:
         """The tags `state` that containers should have at this step."""
+        if self.is_in_place:
+            return {}
         if self.step is DeployStep.AWAIT:
             return dict.fromkeys(self.new, AdminState.READY)
         if self.older_balancers and self.step is DeployStep.RETIRE:
@@ -213,6 +226,16 @@ class Facts:
     @property
     def is_old_served(self) -> bool:
         return any(standing.old_up for standing in self.standings.values())
+
+    @property
+    def awaited_requests(self) -> int:
+        return sum(standing.awaited for standing in self.standings.values())
+
+    @property
+    def may_be_early(self) -> bool:
+        """True if the rehearsal has failed only as a proxy does that has not found its upstream yet."""
+        failed = [tried for tried in self.tried.values() if tried.is_worse]
+        return bool(failed) and all(tried.may_be_early for tried in failed)
 
     @property
     def can_rehearse_old(self) -> bool:
@@ -302,6 +325,8 @@ def _awaited(deploy: Deploy, facts: Facts) -> str:
         return facts.silence or facts.problems[0]
     if deploy.step is DeployStep.WATCH:
         return deploy_words.watching(facts.verdict, deploy.options.watch_s)
+    if deploy.step is DeployStep.TRY_OLD and facts.awaited_requests:
+        return deploy_words.awaiting_writes(facts.awaited_requests, deploy.options.grace_period_s)
     awaited = {
         DeployStep.AWAIT: "the new containers",
         DeployStep.TRY: "the rehearsal",
@@ -312,14 +337,18 @@ def _awaited(deploy: Deploy, facts: Facts) -> str:
 
 
 def _decide(deploy: Deploy, facts: Facts) -> Decision:
-    if deploy.step not in (DeployStep.LOCK, DeployStep.END) and facts.conflict and not facts.conflict.is_abandoned:
+    needs_lock = deploy.step not in (DeployStep.LOCK, DeployStep.END) and not deploy.is_in_place
+    if needs_lock and facts.conflict and not facts.conflict.is_abandoned:
         message = f"failed: this run has lost its lock to {facts.conflict.switch.owner}, which clears up after it"
         return Decision(deploy, (message,), exit_code=FAILED)
+    if deploy.is_in_place and facts.engines.is_approved and deploy.step is not DeployStep.END:
+        return _keep_in_place(deploy, facts)
     if deploy.step.is_on_trial and (reason := _why_failed(deploy, facts)):
         return _fail(deploy, facts, reason)
     if deploy.step.is_on_trial and (verdict := _why_worse(deploy, facts)):
         return _reject(deploy, facts, verdict)
-    return _STEPS[deploy.step](deploy, facts)
+    steps = _STEPS_IN_PLACE if deploy.is_in_place else _STEPS
+    return steps[deploy.step](deploy, facts)
 
 
 # --- before any container starts ---------------------------------------------------------------------------------
@@ -437,13 +466,38 @@ def _try_old(deploy: Deploy, facts: Facts) -> Decision:
     """The balancers remember what they see. An old version that hangs must not hold up its repair for long."""
     if facts.engines.is_interrupted:
         return _end(deploy, facts, FAILED).with_summary(Summary(Ending.NOT_STARTED))
+    if deploy.switch.awaits_requests:
+        return _await_writes(deploy, facts)
     if (_is_rehearsing_old(deploy, facts) or not facts.is_settled) and facts.now < deploy.since + SETTLE_S:
         return Decision(deploy)
-    holding = replace(deploy, switch=replace(deploy.switch, holds_requests=True, falls_back=False))
+    if deploy.is_in_place:
+        return _open_gap(deploy, facts)
+    if deploy.old and deploy.options.grace_period_s:
+        return Decision(replace(deploy, switch=replace(deploy.switch, awaits_requests=True), since=facts.now))
+    return _hold(deploy, facts)
+
+
+def _await_writes(deploy: Deploy, facts: Facts) -> Decision:
+    """The site serves meanwhile. If its requests were held already, a long upload would make them all time out."""
+    writes, limit_s, waited_s = facts.awaited_requests, deploy.options.grace_period_s, facts.now - deploy.since
+    may_have_writes = writes or (facts.silence and waited_s < PAUSE_S)
+    if not may_have_writes:
+        return _hold(deploy, facts)
+    if waited_s >= limit_s:
+        return _hold(deploy, facts, *deploy_words.writes_left(writes, limit_s))
+    if writes and waited_s >= BRIEF_S and deploy.told_at < deploy.since:
+        return Decision(replace(deploy, told_at=facts.now), (deploy_words.awaiting_writes(writes, limit_s),))
+    return Decision(deploy)
+
+
+def _hold(deploy: Deploy, facts: Facts, *messages: str) -> Decision:
+    switch = replace(deploy.switch, holds_requests=True, falls_back=False, awaits_requests=False)
+    holding = replace(deploy, switch=switch)
     if not deploy.old:
         return Decision(holding.at(DeployStep.PAUSE, facts.now))
     paused = replace(holding, pause=Pause(facts.now), expects_old=facts.is_old_served)
-    return Decision(paused.at(DeployStep.PAUSE, facts.now), ("holding requests, and stopping the old version",))
+    messages = (*messages, "holding requests, and stopping the old version")
+    return Decision(paused.at(DeployStep.PAUSE, facts.now), messages)
 
 
 def _is_rehearsing_old(deploy: Deploy, facts: Facts) -> bool:
@@ -486,6 +540,8 @@ def _why_failed(deploy: Deploy, facts: Facts) -> str:
 
 
 def _why_broken(deploy: Deploy, engines: Engines) -> str:
+    if deploy.is_in_place:
+        return _why_broken_in_place(deploy, engines)
     reachable = [ref for ref in deploy.new if int(ref.partition(":")[0]) not in engines.lost_hosts]
     new = engines.among(reachable)
     if len(new) < len(reachable) or any(each.restarts or not each.is_running for each in new):
@@ -579,6 +635,8 @@ def _try(deploy: Deploy, facts: Facts) -> Decision:
         if facts.now < deploy.since + max(deploy.options.wait_s, 0 if facts.silence else REHEARSAL_S):
             return Decision(deploy)
         return _fail(deploy, facts, f"no balancer has tried {missing[0] or 'the health check'} in time: raise --wait")
+    if deploy.is_in_place and facts.may_be_early and facts.now < deploy.since + deploy.options.wait_s:
+        return Decision(deploy)
     results = {path: facts.tried[path] for path in deploy.paths}
     if failure := deploy_words.failed_rehearsal(results, has_old=bool(deploy.old)):
         return _reject(deploy, facts, failure)
@@ -654,7 +712,10 @@ def _watch_in_silence(deploy: Deploy, facts: Facts) -> Decision:
 def _pass(deploy: Deploy, facts: Facts, *findings: str) -> Decision:
     """Keep the new version, unless the rest of its project has yet to pass."""
     if deploy.options.terms.awaits_approval and not facts.engines.is_approved:
-        return Decision(deploy.at(DeployStep.PASSED, facts.now), findings, (Command(Verb.PASSED),))
+        passed = replace(deploy, switch=replace(deploy.switch, has_passed=True))
+        # The balancers hear it before the client, which may go on to stop a worker of this site.
+        commands = (Command(Verb.PASSED),) if deploy.switch.has_passed else ()
+        return Decision(passed.at(DeployStep.PASSED, facts.now), findings, commands)
     retire = replace(deploy, has_drained_old=bool(deploy.older_balancers)).at(DeployStep.RETIRE, facts.now, Phase.KEPT)
     old = [each for each in facts.engines.among(deploy.old) if each.is_running]
     if not old:
@@ -689,6 +750,8 @@ def _fail(deploy: Deploy, facts: Facts, *reasons: str) -> Decision:
     aftermath = replace(deploy.aftermath, new_failure=(*reasons, deploy.verdict)[0].partition("\n")[0])
     pause = deploy.pause and deploy.pause.begun(facts.now)
     failed = replace(deploy, new=new, exit_code=FAILED, aftermath=aftermath, pause=pause)
+    if deploy.is_in_place:
+        return Decision(failed.at(DeployStep.DROP, facts.now, Phase.UNDONE), reasons)
     furthest = max(deploy.switch.phase, *(each.phase for each in facts.standings.values()), Phase.STARTING)
     if furthest is Phase.STARTING or deploy.switch.holds_requests:
         return Decision(failed.at(DeployStep.DROP, facts.now, Phase.DROPPED), reasons)
@@ -798,6 +861,8 @@ def _wait_for_old(deploy: Deploy, facts: Facts, alive: Sequence[Container]) -> D
 def _retry_old(deploy: Deploy, facts: Facts) -> Decision:
     if deploy.expects_old and _is_rehearsing_old(deploy, facts) and facts.now < deploy.since + REHEARSAL_S:
         return Decision(deploy)
+    if deploy.is_in_place and facts.may_be_early and facts.now < deploy.since + deploy.options.wait_s:
+        return Decision(deploy)
     if facts.standings and not facts.is_old_served:
         return _end_undo(deploy, facts, "it has stopped passing its health check")
     return _end_undo(deploy, facts, next((tried.text for tried in facts.tried.values() if tried.is_worse), ""))
@@ -811,6 +876,102 @@ def _end_undo(deploy: Deploy, facts: Facts, old_failure: str) -> Decision:
     ended = replace(ended, aftermath=replace(deploy.aftermath, old_failure=old_failure))
     logs = _command(Verb.LOGS, facts.engines.among(deploy.old))
     return Decision(ended, (f"the old version no longer serves: {old_failure}",), logs)
+
+
+# --- in place: the site keeps its containers, and its workers are replaced ---------------------------------------
+
+
+def _begin_in_place(deploy: Deploy, facts: Facts) -> Decision:
+    """Go on with the balancers that can judge. The release of a worker does not depend on any of them."""
+    if facts.engines.is_interrupted:
+        return _end(deploy, facts, FAILED)
+    if facts.silence and facts.now < deploy.since + END_S:
+        return Decision(deploy)
+    if not facts.standings:
+        return _end(deploy, facts, DONE, f"warning: not judged, since {facts.silence}")
+    older = [*facts.older, *(name for name, standing in facts.standings.items() if not standing.is_in_place)]
+    warnings = [f"warning: {name} is older than 0.7.0, and judges no worker: upgrade it" for name in older]
+    warnings += [f"warning: the requests of {name} are not judged: {why}" for name, why in facts.silent.items()]
+    options = replace(deploy.options, skipped=(*deploy.options.skipped, *facts.older, *facts.silent))
+    return Decision(replace(deploy, options=options).at(DeployStep.START, facts.now), tuple(warnings), (LOOK,))
+
+
+def _open_gap(deploy: Deploy, facts: Facts) -> Decision:
+    """Stop counting, since the workers stop next. A page that has hung so far cannot get worse."""
+    if not facts.is_old_served:
+        can_judge = any(standing.is_in_place for standing in facts.standings.values())
+        return _end(deploy, facts, DONE, "not judged" + (", since it is down already" if can_judge else ""))
+    paths = tuple(path for path in deploy.paths if path in facts.tried)
+    return Decision(replace(deploy, paths=paths, expects_old=True).at(DeployStep.PAUSE, facts.now, Phase.READY))
+
+
+def _start_in_place(deploy: Deploy, facts: Facts) -> Decision:
+    """No request is held, so only the balancers are awaited."""
+    if not facts.is_settled and facts.now < deploy.since + PAUSE_S:
+        return Decision(deploy)
+    starting = replace(deploy, startup=Startup(has_begun=False))
+    return Decision(starting.at(DeployStep.AWAIT, facts.now), commands=(Command(Verb.START),))
+
+
+def _await_in_place(deploy: Deploy, facts: Facts) -> Decision:
+    """Wait until the site is up again wherever it was. Its health checks may have failed in the gap."""
+    if deploy.switch.new and facts.is_settled and any(standing.new_up for standing in facts.standings.values()):
+        return Decision(replace(deploy, aftermath=Aftermath(new_serves=True)).at(DeployStep.TRY, facts.now))
+    containers = facts.engines.running
+    if not deploy.startup.has_begun:
+        return Decision(replace(deploy, startup=Startup(), since=facts.now))
+    identities = facts.identities_of(refs_of(containers))
+    if identities and identities != deploy.switch.new:
+        return Decision(replace(deploy, new=refs_of(containers), switch=replace(deploy.switch, new=identities)))
+    problems = _why_not_up(deploy, facts, containers) or [_NONE_PASSES]
+    return _wait_for_new(_with_startup(deploy, facts, containers), facts, containers, problems)
+
+
+def _arm_in_place(deploy: Deploy, facts: Facts) -> Decision:
+    """Begin to count once the requests from the gap have their responses, which may be errors."""
+    if not deploy.switch.awaits_requests and deploy.switch.is_watched:
+        return Decision(replace(deploy, switch=replace(deploy.switch, awaits_requests=True)))
+    if facts.awaited_requests and facts.now < deploy.since + HANG_S:
+        return Decision(deploy)
+    counting = replace(deploy, switch=replace(deploy.switch, awaits_requests=False))
+    return Decision(counting.at(DeployStep.SWITCH, facts.now, Phase.SWITCHED))
+
+
+def _why_broken_in_place(deploy: Deploy, engines: Engines) -> str:
+    """Only what has happened since the gap counts. The containers may well have crashed before, or in it."""
+    if deploy.step not in (DeployStep.WATCH, DeployStep.PASSED):
+        return ""
+    if any(container.is_running and container.health != UNHEALTHY for container in engines.among(deploy.new)):
+        return ""
+    return "its containers have ended, or fail their HEALTHCHECK"
+
+
+def _keep_in_place(deploy: Deploy, facts: Facts) -> Decision:
+    """There is nothing to remove. The balancers still have to hear that the change stays."""
+    if deploy.step is DeployStep.RETIRE:
+        return _end(deploy, facts, DONE)
+    return Decision(deploy.at(DeployStep.RETIRE, facts.now, Phase.KEPT))
+
+
+def _drop_in_place(deploy: Deploy, facts: Facts) -> Decision:
+    if deploy.verdict:
+        return _tell_verdict(deploy, facts)
+    is_up = any(standing.new_up for standing in facts.standings.values())
+    aftermath = replace(deploy.aftermath, new_serves=deploy.aftermath.new_serves and is_up)
+    resuming = replace(deploy, aftermath=aftermath, startup=Startup(has_begun=False))
+    return Decision(resuming.at(DeployStep.RESUME, facts.now, Phase.DROPPED), commands=(Command(Verb.RESTORE),))
+
+
+def _resume_in_place(deploy: Deploy, facts: Facts) -> Decision:
+    """Wait until the site is up with the old workers, unless the client knows that they are not back."""
+    old = facts.engines.among(deploy.old)
+    if facts.engines.has_failed or not old:
+        return _end_undo(deploy, facts, "")
+    if not deploy.startup.has_begun:
+        return Decision(replace(deploy, startup=Startup(), since=facts.now))
+    if facts.is_settled and facts.is_old_served:
+        return Decision(deploy.at(DeployStep.RETRY_OLD, facts.now))
+    return _wait_for_old(_with_startup(deploy, facts, old), facts, old)
 
 
 # --- the end -----------------------------------------------------------------------------------------------------
@@ -855,6 +1016,8 @@ def _counts(deploy: Deploy, facts: Facts) -> tuple[str, ...]:
 
 
 def _after_removal(deploy: Deploy, facts: Facts) -> Decision:
+    if deploy.is_in_place:
+        return _end(deploy, facts, deploy.exit_code)
     engines, is_kept = facts.engines, deploy.exit_code == DONE
     left = [each for each in engines.among(deploy.old if is_kept else deploy.new) if each.is_running]
     are_all_removed = not engines.lost_hosts and not left
@@ -903,6 +1066,17 @@ _STEPS: Final[Mapping[DeployStep, Callable[[Deploy, Facts], Decision]]] = {
     DeployStep.RESUME: _resume,
     DeployStep.RETRY_OLD: _retry_old,
     DeployStep.END: _finish,
+}
+
+_STEPS_IN_PLACE: Final[Mapping[DeployStep, Callable[[Deploy, Facts], Decision]]] = {
+    **_STEPS,
+    DeployStep.LOCK: _begin_in_place,
+    DeployStep.PAUSE: _start_in_place,
+    DeployStep.AWAIT: _await_in_place,
+    DeployStep.ARM: _arm_in_place,
+    DeployStep.RETIRE: _keep_in_place,
+    DeployStep.DROP: _drop_in_place,
+    DeployStep.RESUME: _resume_in_place,
 }
 
 

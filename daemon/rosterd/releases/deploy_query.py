@@ -44,13 +44,20 @@ def fields_of(switch: Switch) -> list[object]:
     old, new = "".join(sorted(switch.old)), "".join(sorted(switch.new))
     options = int(switch.falls_back), int(switch.is_watched), int(switch.holds_requests)
     for_verdict = int(switch.is_rollback), switch.watch_s, "".join(sorted(switch.closes))
-    return [switch.id, switch.name, switch.holder, switch.owner, int(switch.phase), old, new, *options, *for_verdict]
+    head = switch.id, switch.name, switch.holder, switch.owner, int(switch.phase)
+    progress = int(switch.has_passed), int(switch.awaits_requests)
+    if switch.is_in_place:  # a balancer before 0.7.0 finds no members, and so steers nothing
+        return [*head, "", "", *options, *for_verdict, *progress, [old, new]]
+    return [*head, old, new, *options, *for_verdict, *progress, []]
 
 
 def switch_of(fields: Any) -> Switch:  # noqa: ANN401  any JSON value
     """Raises an error of `OF_DAMAGE`. Fields that a later release appends are ignored."""
     switch_id, name, holder, owner, phase, old, new, falls_back, is_watched, *later = fields
-    holds_requests, is_rollback, watch_s, closes, *_ = later or (False, False, 0, "")
+    holds_requests, is_rollback, watch_s, closes, *later = later or (False, False, 0, "")
+    has_passed, awaits_requests, in_place, *_ = later or (False, False, ())
+    if in_place:
+        old, new = in_place
     return Switch(
         id=_word(switch_id, 16),
         name=_word(name, MAX_NAME),
@@ -65,6 +72,9 @@ def switch_of(fields: Any) -> Switch:  # noqa: ANN401  any JSON value
         is_rollback=bool(is_rollback),
         watch_s=int(_number(watch_s)),
         closes=_identities(closes),
+        is_in_place=bool(in_place),
+        has_passed=bool(has_passed),
+        awaits_requests=bool(awaits_requests),
     )
 
 
@@ -98,6 +108,10 @@ def answer_of(answer: Standing | Conflict) -> bytes:
     }
     if answer.rehearses_old:
         fields["pause"] = [answer.held, answer.waiting]
+    if answer.awaited:
+        fields["awaited"] = answer.awaited
+    if answer.is_in_place:
+        fields["in_place"] = True
     while notes and len(_encoded(fields)) > MAX_PAYLOAD:
         notes.popitem()
     return _encoded(fields)
@@ -125,6 +139,8 @@ def answer_in(payload: bytes) -> Standing | Conflict | str:
             rehearses_old="pause" in fields,
             held=None if held is None else int(_number(held)),
             waiting=int(_number(waiting)),
+            awaited=int(_number(fields.get("awaited", 0))),
+            is_in_place=fields.get("in_place") is True,
         )
     except OF_DAMAGE:
         return "its response is invalid"

@@ -32,11 +32,12 @@ def first_state(request: Request, terms: Terms, switch_id: str, holder: str, now
         name=_word(request.name, MAX_NAME),
         holder=holder,
         owner=_word(request.owner, MAX_OWNER),
-        falls_back=not judging.no_fallback,
+        falls_back=not judging.no_fallback and not request.is_in_place,
         is_watched=judging.watch_s != 0,
         is_rollback=judging.is_rollback,
         watch_s=math.ceil(judging.watch_s or 0),
         closes=frozenset(map(mark_of, judging.closed[:MAX_CLOSED])),
+        is_in_place=request.is_in_place,
     )
     options = Options(
         switch,
@@ -47,11 +48,12 @@ def first_state(request: Request, terms: Terms, switch_id: str, holder: str, now
         hosts=request.hosts,
         is_rollback=judging.is_rollback,
         terms=terms,
-        stops_first=request.stops_first,
-        only_recovers=request.only_recovers,
+        stops_first=request.stops_first or request.is_in_place,
+        only_recovers=request.only_recovers and not request.is_in_place,
         closes=judging.closed,
         start_s=request.start_s,
         admits=request.admits,
+        grace_period_s=request.grace_period_s,
     )
     return begin(options, now)
 
@@ -66,6 +68,7 @@ def answer_for(site: int, decision: Decision) -> Answer:
         exit_code=decision.exit_code,
         aftermath=deploy.aftermath,
         may_probe=decision.may_probe,
+        is_in_place=deploy.switch.is_in_place,
     )
 
 

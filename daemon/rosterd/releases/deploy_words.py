@@ -41,6 +41,19 @@ def rehearsed(results: Mapping[str, Tried]) -> tuple[str, ...]:
     return tuple(path for path, tried in results.items() if tried.text and is_served(tried.new))
 
 
+def awaiting_writes(number: int, limit_s: float) -> str:
+    return f"waiting up to {limit_s:g} s for {_writes(number)} in progress; the site still serves"
+
+
+def writes_left(number: int, limit_s: float) -> Iterator[str]:
+    if number:
+        yield f"warning: the stop may cut {_writes(number)}: to wait longer than {limit_s:g} s, raise stop_grace_period"
+
+
+def _writes(number: int) -> str:
+    return f"{number} write{'' if number == 1 else 's'}"
+
+
 def watching(verdict: Verdict, limit_s: float | None) -> str:
     reason = f", since {verdict.doubt}" if verdict.doubt else ""
     return f"watching for up to {verdict.watch_length_s(limit_s):g} s{reason}"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum, auto
 from typing import Final, NamedTuple
@@ -70,6 +70,9 @@ class History:
     """The counts of HAProxy's table of that name, added up over its workers, since each begins with an empty one."""
 
     counts: dict[str, int] = field(default_factory=dict)
+    _grown_at: dict[str, int] = field(default_factory=dict)
+    """For each key, the number of the last reading in which it has grown."""
+    _readings: int = 0
     _pid: int | None = None
     _table: Mapping[str, int] = field(default_factory=dict)
     _containers: dict[tuple[str, int], str] = field(default_factory=dict)
@@ -85,11 +88,42 @@ class History:
         containers = {known[number] for number in ids if number in known}
         return ids | {number for number, container in known.items() if container in containers}
 
+    def forget(self, service: str, ids: Container[int], is_outdated: Callable[[Route], bool]) -> None:
+        """Drop what these servers have answered on some routes."""
+        for key, answer in self._answers(service, ids).items():
+            if is_outdated(answer.route):
+                del self.counts[key], self._grown_at[key]
+
+    def as_of_now(self, service: str, ids: Container[int]) -> dict[str, int]:
+        """Return the counts of these servers. Of a route that has only failed of late, they have only the failures."""
+        answers = self._answers(service, ids)
+        served_at: Counter[Route] = Counter()
+        failed_at: Counter[Route] = Counter()
+        for key, answer in answers.items():
+            latest = failed_at if is_error(answer.status) else served_at
+            latest[answer.route] = max(latest[answer.route], self._grown_at[key])
+        counts = {}
+        for key, answer in answers.items():
+            is_broken = failed_at[answer.route] > served_at[answer.route]
+            if is_error(answer.status) or not is_broken:
+                counts[key] = self.counts[key]
+        return counts
+
+    def _answers(self, service: str, ids: Container[int]) -> dict[str, Answered]:
+        prefix, answers = f"{service}/", {}
+        for key in self.counts:
+            event = event_in(key.removeprefix(prefix)) if key.startswith(prefix) else None
+            if isinstance(event, Answered) and event.server in ids:
+                answers[key] = event
+        return answers
+
     def note(self, pid: int, table: Mapping[str, int]) -> None:
+        self._readings += 1
         for key, number in increases(self._table if pid == self._pid else {}, table).items():
             self.counts[key] = self.counts.pop(key, 0) + number
+            self._grown_at[key] = self._readings
         for oldest in list(self.counts)[:-MAX_HISTORY]:
-            del self.counts[oldest]
+            del self.counts[oldest], self._grown_at[oldest]
         self._pid, self._table = pid, table
 
 

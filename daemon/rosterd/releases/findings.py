@@ -38,12 +38,12 @@ class Notes:
     """A path that gets no response, and should be rehearsed."""
     closed: str = ""
     """Routes that the new version refuses."""
-    redirected: str = ""
-    """Pages of clients with a login that it leads elsewhere."""
     slower: str = ""
     """A route at which it is several times slower."""
     examples: Mapping[Outcome, str] = field(default_factory=dict)
     """A route for each outcome."""
+    redirected: str = ""
+    """Pages of clients with a login that it leads elsewhere."""
 
     def completed_by(self, other: Notes) -> Notes:
         return Notes(

@@ -37,7 +37,7 @@ _SCRIPT_TYPES: Final = ("", "module", "text/javascript", "application/javascript
 
 
 class Subject(Enum):
-    """What is rehearsed. Only a site that is stopped first has its old version rehearsed alone."""
+    """What is rehearsed. The old version is rehearsed alone if the two never run side by side."""
 
     OLD = auto()
     NEW = auto()
@@ -70,6 +70,11 @@ class Tried(NamedTuple):
     text: str = ""
     closes: str = ""
     """The path that the release would have to close."""
+
+    @property
+    def may_be_early(self) -> bool:
+        """True if it is worse only by a status with which a proxy says that its upstream is not there yet."""
+        return self.is_worse and self.new in (502, 503)
 
     @property
     def statuses(self) -> str:

@@ -35,6 +35,10 @@ class Standing:
     held: int | None = None
     """The requests that a pause has held; None unless `verdict.got` counts from the first of them."""
     waiting: int = 0
+    awaited: int = 0
+    """The requests that are left of those for which the switch `awaits_requests`."""
+    is_in_place: bool = False
+    """It knows the deploy as one in place, which a balancer before 0.7.0 cannot."""
 
 
 @dataclass(frozen=True, slots=True)

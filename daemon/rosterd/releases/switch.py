@@ -6,6 +6,9 @@ answers for missing files, since another balancer may have served one of its pag
 
 A version is set aside only while the other has a server that may be up. So no state of a deploy causes an outage.
 The exception is an app that may run only once: its requests are held, for as long as its deploy shows signs of life.
+
+A deploy *in place* changes what is behind a site, and moves no request. The same servers are the old version before
+that change, and the new one after it. Phase READY is the gap between the two, in which nothing counts.
 """
 
 from __future__ import annotations
@@ -84,6 +87,11 @@ class Switch:
     """The limit of the watch; 0 for the default."""
     closes: frozenset[str] = frozenset()
     """The `mark_of` each path that the release closes on purpose, with all below it."""
+    is_in_place: bool = False
+    has_passed: bool = False
+    """Its watch is over, and it only awaits the rest of its project."""
+    awaits_requests: bool = False
+    """The balancers note the requests that run when they first hear this, and report how many of those are left."""
 
     def allows(self, path: str, status: int) -> bool:
         """Return whether the user has decided that the new version may answer so."""
@@ -96,6 +104,10 @@ class Switch:
 
     def side_of(self, member: str, present_before: frozenset[str]) -> Side:
         """Until the new members are known, each one counts that was not `present_before` the deploy."""
+        if self.is_in_place:
+            if Phase.READY <= self.phase <= Phase.UNDONE:
+                return Side.NEW if member in self.new else Side.OTHER
+            return Side.OLD if member in self.old else Side.OTHER
         if member in self.old:
             return Side.OLD
         is_new = member in self.new if self.new else member not in present_before

@@ -10,18 +10,20 @@ import contextlib
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Final
 
 from rosterd.members.table import Table
 from rosterd.model import AdminState, Member, ParsedConfig, Running, ServerKey, Status
 from rosterd.model.counters import NOTHING, Counters, Reading, Tally, increases, total
 from rosterd.proxy.config_text.steering_lines import why_no_fallback
+from rosterd.proxy.running_requests import RunningRequest
 from rosterd.releases.containers import names_in
 from rosterd.releases.evidence import Evidence, History, Usual, baseline_of
 from rosterd.releases.findings import Notes
 from rosterd.releases.pause import Cost
 from rosterd.releases.rehearsal import Visit
-from rosterd.releases.routes import HISTORY, TRIAL
+from rosterd.releases.routes import HISTORY, TRIAL, Route
 from rosterd.releases.standing import LEASE_S, Standing
 from rosterd.releases.switch import (
     ON_TRIAL,
@@ -109,6 +111,13 @@ class DeployWatch:
     """Counted from the first held request."""
     old_visits: dict[tuple[str, str], Visit] = field(default_factory=dict)
     """By service and path, what the old version gave before it was stopped."""
+    awaited: Sequence[RunningRequest] | None = None
+    """None until the switch `awaits_requests`."""
+    is_relieved: bool = False
+    """A deploy in place judges the site instead. Both versions here use what that changes, so neither is to blame."""
+    _served_before: frozenset[str] = frozenset()
+    """In place: the services that were up before the change. Any other cannot get worse."""
+    _counted_phase: Phase | None = None
     _has_held: bool = False
     _phase_since: float | None = None
     _settings: Mapping[str, ServiceSettings] = field(default_factory=dict)
@@ -140,6 +149,10 @@ class DeployWatch:
         length_s = self.verdict.watch_length_s(self.switch.watch_s or None)
         return self.is_abandoned(now) and now >= (self._phase_since or self.heard_at) + length_s
 
+    def awaits(self, request: RunningRequest) -> bool:
+        """A stop would cut a write. In place, a request without a response may still fail for the gap."""
+        return not request.has_response if self.switch.is_in_place else request.is_write
+
     def hear(self, switch: Switch, scene: Scene, now: float) -> None:
         """Take the newest message of the deploy."""
         if (switch.old, switch.new) != (self.switch.old, self.switch.new) or not self.services:
@@ -156,6 +169,8 @@ class DeployWatch:
             self.cost = self.cost or Cost()
         if (switch.old, switch.holds_requests) != (self.switch.old, self.switch.holds_requests):
             self._steered_phase = None
+        if switch.is_in_place and switch.new != self.switch.new:
+            self._steered_phase = None
         if switch.phase > self.switch.phase:
             self._phase_since, self.is_fallback_over = now, False
         self.switch = replace(switch, phase=max(switch.phase, self.switch.phase), new=switch.new or self.switch.new)
@@ -170,23 +185,38 @@ class DeployWatch:
         self.seats = {name: [self._seat(scene, name, each) for each in found] for name, found in members.items()}
         phase, parts = self.switch.phase, []
         for name, service in self._settings.items():
-            parts.append(set_aside(phase, name, self.seats[name], has_cookies=service.sticky == "cookie"))
-            if self.switch.holds_requests:
-                parts.append(hold(phase, name, self.seats[name]))
-            elif phase is Phase.DROPPED and self.is_unvisited:
-                parts.append(hold(phase, name, [seat for seat in self.seats[name] if seat.side is Side.NEW]))
-            parts.append(keep_aside(self._removed, name, self.seats[name]))
-            parts.append(bring_back(phase, name, self.seats[name]))
+            if not self.switch.is_in_place:
+                parts += self._move_requests(name, service)
             self._note_check_paths(scene, service, members[name])
             self._note_names(service, members[name])
             if self._has_fragments(scene, service):
                 parts.append(count_routes(name) if self._is_counting else NO_STEERING)
                 if self.switch.falls_back:
                     parts.append(fall_back(Phase.OVER if self.is_fallback_over else phase, name, self.seats[name]))
-        checks = own_checks(self._check_paths, self._check_names)
+        checks = NO_STEERING if self.switch.is_in_place else own_checks(self._check_paths, self._check_names)
         self.steering, self._steered_phase = Steering.joined((checks, *parts)), phase
         self._note_visits()
+        if self.switch.is_in_place and phase is Phase.STARTING:
+            self._served_before = frozenset(filter(self._is_served, self.seats))
         return self.steering
+
+    def _move_requests(self, name: str, service: ServiceSettings) -> Iterator[Steering]:
+        phase, seats = self.switch.phase, self.seats[name]
+        yield set_aside(phase, name, seats, has_cookies=service.sticky == "cookie")
+        if self.switch.holds_requests:
+            yield hold(phase, name, seats)
+        elif phase is Phase.DROPPED and self.is_unvisited:
+            yield hold(phase, name, [seat for seat in seats if seat.side is Side.NEW])
+        yield keep_aside(self._removed, name, seats)
+        yield bring_back(phase, name, seats)
+
+    def _is_served(self, service: str) -> bool:
+        return any(seat.is_up for seat in self.seats.get(service, ()) if seat.side is not Side.OTHER)
+
+    @property
+    def servers(self) -> set[ServerKey]:
+        """Those of both versions."""
+        return {key for service in self.seats for side in (Side.OLD, Side.NEW) for key in self._keys(service, side)}
 
     def _note_visits(self) -> None:
         new = {(name, seat.name) for name, seats in self.seats.items() for seat in seats if seat.side is not Side.OLD}
@@ -255,6 +285,9 @@ class DeployWatch:
             return False
         if hosts and any(hosts.get(key) != value for key, value in self.steering.entries):
             return False
+        if self.switch.is_in_place:
+            is_in_gap = phase is Phase.READY and not self.switch.new
+            return is_in_gap or all(map(self._is_served, self._served_before))
         for service, seats in self.seats.items():
             serving = {name for name, server in running.backends.get(service, {}).items() if server.serves}
             if any((service, name) in self.steering.aside for name in serving):
@@ -268,6 +301,8 @@ class DeployWatch:
 
     @property
     def _is_counting(self) -> bool:
+        if self.switch.is_in_place:  # so that the gap of an undo stays out of the history too
+            return self.switch.phase is not Phase.OVER
         return self.switch.phase <= (Phase.DROPPED if self.cost else Phase.SWITCHED)
 
     @property
@@ -298,6 +333,7 @@ class DeployWatch:
                 self._count(service, _of_service(gains, service), now)
             elif HISTORY in reading.tables or TRIAL not in reading.tables:
                 self.evidence[service] = self._history(service, reading, usual.get(service, Usual()), history)
+        self._counted_phase = self.switch.phase
         if self._resumed_at is not None:
             length_s = Verdict.sum_of(self._verdicts.values()).watch_length_s(self.switch.watch_s or None)
             if now >= self._resumed_at + length_s:
@@ -309,13 +345,35 @@ class DeployWatch:
         lifetime = total(reading.counters[key].since(Counters()) for key in keys if key in reading.counters)
         evidence = Evidence(baseline_of(usual.sample, lifetime), usual)
         old = history.with_earlier_runs(service, self._ids(service, Side.OLD) | self._ids(service, Side.OTHER))
-        for table in reading.tables.values():
+        tables = list(reading.tables.values())
+        if self.switch.is_in_place:  # the table TRIAL has the gaps and the failed versions of earlier ones
+            old |= history.with_earlier_runs(service, self._ids(service, Side.NEW))
+            tables = [history.as_of_now(service, old)]
+        for table in tables:
             evidence.note_old(NOTHING, _of_service(table, service), old)
         return evidence
 
+    def update_history(self, history: History) -> None:
+        """Drop the counts that a kept change in place has outdated. Its servers stay, and with them their history."""
+        for service, evidence in self.evidence.items():
+            ids = {seat.server.id for seat in self.seats.get(service, ()) if seat.server}
+            history.forget(service, history.with_earlier_runs(service, ids), partial(self._has_changed, evidence))
+
+    def _has_changed(self, evidence: Evidence, route: Route) -> bool:
+        if self.switch.allows(route.path, 404):
+            return True
+        record = evidence.routes.get(route)
+        if record is None:
+            return False
+        is_repaired = record.new.works and not record.old.works
+        return is_repaired or (record.misses > 0 and not record.new.served)
+
     def _count(self, service: str, gains: Mapping[str, int], now: float) -> None:
         evidence, ended, switch = self.evidence[service], self._tally.ended, self.switch
-        if switch.phase > Phase.SWITCHED:
+        if switch.phase > Phase.SWITCHED or self.is_relieved:
+            return
+        reaches_into_gap = switch.phase is Phase.READY or switch.phase is not self._counted_phase
+        if switch.is_in_place and reaches_into_gap:
             return
         side = Side.OLD if switch.phase < Phase.WARMING else Side.NEW
         sample = total(ended[key] for key in self._keys(service, side) if key in ended)
@@ -345,9 +403,12 @@ class DeployWatch:
         """Return why this balancer should return to the old version; empty if it should not."""
         if self.switch.phase not in ON_TRIAL or not self.switch.is_watched or now > self.heard_at + JUDGE_FOR_S:
             return ""
+        if self.is_relieved:
+            return ""
         for service, seats in self.seats.items():
             new = [seat for seat in seats if seat.side is Side.NEW and seat.is_ready]
-            if new and not any(seat.may_be_up for seat in new):
+            should_be_up = not self.switch.is_in_place or service in self._served_before
+            if new and should_be_up and not any(seat.may_be_up for seat in new):
                 return f"{service}: no new server passes its health check"
             if service in self._verdicts and (reason := self._verdicts[service].why_worse):
                 return f"{service}: {reason}"
@@ -357,16 +418,20 @@ class DeployWatch:
         seats = [seat for each in self.seats.values() for seat in each]
         counts_routes = bool(self._no_fallback) and not any(self._no_fallback.values())
         cost = self.cost if counts_routes else None
+        slow_start_s = max((each.slow_start_s for each in self._settings.values()), default=0.0)
+        if self.switch.is_in_place:
+            seats, slow_start_s = [seat for seat in seats if seat.side is not Side.OTHER], 0.0
         return Standing(
             phase=self.switch.phase,
             is_settled=self._is_settled(running, hosts),
             old_up=sum(seat.is_up for seat in seats if seat.side is not Side.NEW),
             new_up=sum(seat.is_up for seat in seats if seat.side is Side.NEW),
-            slow_start_s=max((each.slow_start_s for each in self._settings.values()), default=0.0),
+            slow_start_s=slow_start_s,
             no_fallback=next(filter(None, self._no_fallback.values()), "") if self.switch.falls_back else "",
             verdict=replace(self.verdict, got=cost.got) if cost else self.verdict,
             held=cost.held if cost and cost.is_complete else None,
             waiting=cost.waiting if cost else 0,
+            is_in_place=self.switch.is_in_place,
         )
 
 

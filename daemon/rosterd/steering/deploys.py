@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -10,12 +11,16 @@ from typing import Any, Final
 
 import structlog
 
+from rosterd.errors import ProxyError
 from rosterd.model.counters import Reading
+from rosterd.proxy.reload import Master
+from rosterd.proxy.running_requests import running_requests, still_running
+from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.watches.counter_feed import CounterFeed, Interest
 from rosterd.releases import deploy_query
 from rosterd.releases.evidence import History
 from rosterd.releases.routes import HISTORY, TRIAL
-from rosterd.releases.standing import HOLD_S, Conflict, Progress, Standing, gravest, is_superseded
+from rosterd.releases.standing import HOLD_S, LEASE_S, Conflict, Progress, Standing, gravest, is_superseded
 from rosterd.releases.switch import ON_TRIAL, Phase, Side, Switch
 from rosterd.serf.server_use_query import refusal_of
 from rosterd.services.steering import NO_STEERING, Steering
@@ -38,6 +43,9 @@ LINGER_S: Final = 600.0
 """How long a deploy that is over keeps its entries in the map, for old workers and until a reload."""
 FORGET_AFTER_S: Final = 86_400.0
 """An abandoned deploy with nothing left to steer is kept this long, since a host that has failed may return."""
+
+MASTER_WITHIN_S: Final = 1.0
+"""A query waits for this answer."""
 
 MAX_DEPLOYS: Final = 200
 """Every member can send queries, so what they make the daemon keep is limited."""
@@ -109,10 +117,14 @@ class Deploys:
         if switch.id not in self._watches and len(self._running) >= MAX_DEPLOYS:
             return refusal_of(f"it has {MAX_DEPLOYS} other deploys")
         answer = self._conflict(switch, scene) or self._accept(switch, scene)
+        if isinstance(answer, Standing) and switch.awaits_requests and (watch := self._watches.get(switch.id)):
+            answer = replace(answer, awaited=await _count_awaited(watch, scene))
         await self._save()
         return deploy_query.answer_of(answer)
 
     def _conflict(self, switch: Switch, scene: Scene) -> Conflict | None:
+        if switch.is_in_place:  # it moves no request, and so needs no lock
+            return None
         now, known = self._clock(), self._watches.get(switch.id)
         if known is not None and known.switch.phase is not Phase.OVER:
             is_its_own = switch.holder in ("", known.switch.holder) or known.is_abandoned(now)
@@ -129,6 +141,8 @@ class Deploys:
     def _rivals(self, switch: Switch, scene: Scene) -> Iterator[Conflict]:
         now, services = self._clock(), services_of(scene, switch.old | switch.new)
         for other in self._running:
+            if other.switch.is_in_place:
+                continue
             if services and other.services and services.isdisjoint(other.services):
                 continue  # such as staging and production, from one Compose file on two hosts
             # Only a run for the same Compose service can clear up after a deploy, so another waits only if it must.
@@ -151,7 +165,20 @@ class Deploys:
         if watch.switch != before:
             _log_phase(before, watch)
             self._wake()
+        if switch.is_in_place:
+            self._follow_change_in_place(watch, before)
         return watch.standing(scene.running, self._around.hosts())
+
+    def _follow_change_in_place(self, watch: DeployWatch, before: Switch) -> None:
+        """Keep a change behind a site from being blamed on the site's own deploy, or on a later one."""
+        if Phase.READY <= watch.switch.phase <= Phase.SWITCHED:
+            for other in self._running:
+                is_own_deploy = not other.switch.is_in_place and not other.services.isdisjoint(watch.services)
+                if is_own_deploy and other.switch.has_passed and not other.is_relieved:
+                    other.is_relieved = other.is_fallback_over = True
+                    self._wake()
+        if watch.switch.phase is Phase.KEPT and before.phase is not Phase.KEPT:
+            watch.update_history(self._history)
 
     def _make_room(self) -> None:
         over = [key for key, each in self._watches.items() if each.switch.phase is Phase.OVER]
@@ -211,7 +238,8 @@ class Deploys:
         if not watch.is_fallback_over and watch.is_past_its_limit(now):
             watch.is_fallback_over = True
             self._around.changed()
-        if watch.is_abandoned(now) and watch.switch.id not in self._told_abandoned:
+        needs_clearing_up = watch.is_abandoned(now) and not watch.switch.is_in_place
+        if needs_clearing_up and watch.switch.id not in self._told_abandoned:
             self._told_abandoned.add(watch.switch.id)
             effect = "the version that has the requests keeps them, until the next deploy finishes or undoes this one"
             log.warning("deploy.abandoned", deploy=watch.switch.name, owner=watch.switch.owner, effect=effect)
@@ -228,6 +256,7 @@ class Deploys:
                 "is_fallback_over": each.is_fallback_over,
             }
             for each in self._running
+            if not each.switch.is_in_place  # it has no traffic to steer after a restart
         ]
         return {"deploys": rows}
 
@@ -255,11 +284,25 @@ class Deploys:
         log.warning("deploy.backup_failed", error=f"{self._file.path}: {error}", effect=effect)
 
 
+async def _count_awaited(watch: DeployWatch, scene: Scene) -> int:
+    """Return how many are left of the requests that ran at the first call. Later ones would never let a wait end."""
+    master = Master(HAProxySocket(scene.settings.proxy.master_socket, MASTER_WITHIN_S), MASTER_WITHIN_S)
+    with contextlib.suppress(ProxyError):  # the last count stands
+        if watch.awaited is None:
+            requests = await running_requests(master, watch.servers)
+        else:
+            requests = await still_running(master, watch.awaited)
+        watch.awaited = [request for request in requests if watch.awaits(request)]
+    return len(watch.awaited or ())
+
+
 def _has_both_versions(watch: DeployWatch) -> bool:
     return {Side.OLD, Side.NEW} <= {seat.side for seats in watch.seats.values() for seat in seats}
 
 
 def _is_outdated(watch: DeployWatch, now: float) -> bool:
+    if watch.switch.is_in_place:
+        return now >= watch.heard_at + LEASE_S
     if watch.switch.phase is Phase.OVER:
         return now >= watch.heard_at + LINGER_S
     return now >= watch.heard_at + FORGET_AFTER_S and not _has_both_versions(watch)

@@ -69,9 +69,10 @@ class TrialRequests:
         trial = self._trials[key]
         if not trial.done():
             return try_answer(None)
-        if trial.result() is None:
-            del self._trials[key]  # the next query tries again
-        return try_answer(trial.result())
+        tried = trial.result()
+        if tried is None or (watch.switch.is_in_place and tried.may_be_early):
+            self._trials.pop(key, None)  # the next query tries again
+        return try_answer(tried)
 
     async def _try(self, watch: DeployWatch, path: str, subject: Subject) -> Tried | None:
         """Return the result of the worst new server.

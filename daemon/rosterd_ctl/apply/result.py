@@ -29,7 +29,7 @@ class Setbacks:
     given_up: Mapping[str, str] = field(default_factory=dict)
     """The error of each service that the release has gone on without."""
     broken_sites: Mapping[str, str] = field(default_factory=dict)
-    """For each site whose undo has not helped, why its old version no longer serves."""
+    """For each site, or worker behind one, whose undo has not helped, why its old version no longer serves."""
     earlier_data: Sequence[EarlierData] = ()
     """Of the sites that have failed in a rollback, perhaps on data that is too new for them."""
 

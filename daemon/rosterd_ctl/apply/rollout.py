@@ -20,6 +20,7 @@ from rosterd_ctl.apply.operations.worker import Worker
 from rosterd_ctl.apply.proxies import proxies_following
 from rosterd_ctl.apply.result import Result, Setbacks
 from rosterd_ctl.apply.switch import Decision, SiteSwitch
+from rosterd_ctl.apply.watches import Watches
 from rosterd_ctl.console import ignore_interrupts, on_interrupt, print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.planning.plan import Plan, Step
@@ -33,6 +34,8 @@ from rosterd_ctl.transfer.artifacts import Artifacts
 
 class Rollout:
     """One release, from its first operation to its outcome. `documents` has the Compose file of each host."""
+
+    _watches: Watches
 
     def __init__(
         self, context: ApplyContext, records: Records, artifacts: Artifacts, documents: Mapping[str, Document]
@@ -49,6 +52,7 @@ class Rollout:
 
     def carry_out(self, plan: Plan, last_check: Callable[[], None]) -> Result:
         """Apply the plan. If `last_check` raises CtlError, the release is undone before its first step."""
+        self._watches = Watches(self._trial, plan)
         with proxies_following(self._context, self._records.history):
             try:
                 on_interrupt(self._interrupt)
@@ -98,10 +102,15 @@ class Rollout:
         for earlier in list(self._operations):
             with self._giving_up_if_optional(earlier):
                 earlier.await_ready(operation.step.needs)
+        if isinstance(operation, Worker):
+            self._watches.prepare(operation, self._sites)
+        elif isinstance(operation, Site):
+            self._watches.note_site(operation)
         print_message(operation.describe())
         self._operations.append(operation)
         with self._giving_up_if_optional(operation):
             operation.apply()
+        self._watches.note_applied(operation.step)
 
     def _await_verdict(self) -> None:
         """Return once everything has passed. Raises one of `FAILURES` if anything has not."""
@@ -109,11 +118,14 @@ class Rollout:
         for operation in list(self._operations):
             with self._giving_up_if_optional(operation):
                 operation.await_steady()
+        self._await_watches()
 
         # What has passed earlier may have failed since.
         for switch in self._switches:
             switch.ask_again()
+        self._watches.ask_again()
         self._await_sites()
+        self._await_watches()
         for operation in list(self._operations):
             with self._giving_up_if_optional(operation):
                 operation.require_alive()
@@ -121,9 +133,30 @@ class Rollout:
     def _await_sites(self) -> None:
         self._trial.wait_for(lambda: all(switch.has_passed for switch in self._switches))
 
+    def _await_watches(self) -> None:
+        """Wait for the verdict on the sites that use the new workers. If those are optional, go on without them."""
+        self._trial.wait_for(lambda: self._watches.have_verdict)
+        try:
+            self._watches.check()
+        except SiteFailed as error:
+            if not self._are_watched_workers_optional:
+                raise
+            workers = [worker for worker in self._watches.workers if worker in self._operations]
+            self._revert_watched_workers()
+            self._watches.join()
+            self._watches.clear()
+            for worker in workers:
+                self._give_up(worker, f"{error}: {error.reason}")
+
+    @property
+    def _are_watched_workers_optional(self) -> bool:
+        return all(worker.is_optional for worker in self._watches.workers)
+
     def _check_sites(self) -> None:
         for site in self._sites:
             site.check()
+        if not self._are_watched_workers_optional:
+            self._watches.check()
 
     @contextlib.contextmanager
     def _giving_up_if_optional(self, operation: Operation) -> Iterator[None]:
@@ -135,10 +168,15 @@ class Rollout:
         except FAILURES as error:
             if not operation.is_optional:
                 raise
-            print_message(f"going on without {operation.name}: {describe_error(error)}")
-            self._given_up[operation.name] = describe_error(error)
-            operation.revert()
-            self._operations.remove(operation)
+            self._give_up(operation, describe_error(error))
+            if isinstance(operation, Worker) and operation in self._watches.workers:
+                operation.await_old_version()
+
+    def _give_up(self, operation: Operation, cause: str) -> None:
+        print_message(f"going on without {operation.name}: {cause}")
+        self._given_up[operation.name] = cause
+        operation.revert()
+        self._operations.remove(operation)
 
     # --- commit ----------------------------------------------------------------------------------------------------
 
@@ -159,6 +197,8 @@ class Rollout:
         for operation in self._operations:
             with ignore_failure("the next survey finds what is left"):
                 operation.commit()
+        self._watches.decide(Decision.APPROVED)
+        self._watches.join()
         self._end_switches(Decision.APPROVED)
 
     def _record(self, release: Release) -> None:
@@ -177,13 +217,32 @@ class Rollout:
             site.decide(Decision.CANCELLED)
 
     def _revert(self) -> None:
-        """Undo the release. The sites go back first: they have the clients, and the new ones may need new workers."""
+        """Undo the release. What has the clients goes back first: the workers that answer for a site, then the sites.
+
+        The new sites may still need the other new workers.
+        """
+        self._revert_watched_workers()
+        self._watches.join(only_of_new_sites=True)
         self._end_switches(Decision.CANCELLED)
         for operation in reversed(self._operations):
-            try:
+            with _printing_failure(operation):
                 operation.revert()
-            except ALL_FAILURES as error:
-                print_message(f"{operation.name}: {describe_error(error)}")
+        self._watches.join()
+
+    def _revert_watched_workers(self) -> None:
+        self._watches.decide(Decision.CANCELLED)
+        workers = [worker for worker in self._watches.workers if worker in self._operations]
+        reverted = []
+        for worker in reversed(workers):
+            if not self._is_interrupted:
+                with ignore_failure("the undo needs no log"):
+                    worker.print_log()
+            with _printing_failure(worker):
+                worker.revert()
+                reverted.append(worker)
+        for worker in reverted:
+            with _printing_failure(worker):
+                worker.await_old_version()
 
     def _end_switches(self, decision: Decision) -> None:
         for site in self._sites:
@@ -199,14 +258,15 @@ class Rollout:
         if self._is_interrupted or not have_switches_ended or drops_protection(plan, self._records.history):
             return
         stranded = [site.name for site in self._sites if self._is_stranded(site)]
-        if not stranded:
+        stranded += self._watches.stranded_sites
+        services = roll_forward_services(plan, stranded) if stranded else ()
+        if not services:
             return
         try:
             self._records.require_locks()
         except FAILURES as error:
             print_message(f"the new version is not started again: {describe_error(error)}")
             return
-        services = roll_forward_services(plan, stranded)
         for name in services:
             print_message(f"{name}: starting the new version after all, since there is no way back")
         failure = f"release {self._records.release.number} had failed at its first start ({self._cause}): deploy a fix"
@@ -233,7 +293,7 @@ class Rollout:
 
     def _converge(self) -> Result:
         unended = [f"the switch of {switch.name} has not ended" for switch in self._switches if not switch.has_ended]
-        broken_sites = {}
+        broken_sites = self._watches.old_failures
         for switch in self._switches:
             if switch.aftermath.old_failure:
                 broken_sites[switch.name] = switch.aftermath.old_failure
@@ -243,3 +303,12 @@ class Rollout:
                 earlier_data += site.earlier_data()
         setbacks = Setbacks(self._cause, self._is_interrupted, self._given_up, broken_sites, earlier_data)
         return Convergence(self._context, self._records, self._artifacts).converge(unended, setbacks)
+
+
+@contextlib.contextmanager
+def _printing_failure(operation: Operation) -> Iterator[None]:
+    """Go on after a failure in an undo, since the convergence mends what is left."""
+    try:
+        yield
+    except ALL_FAILURES as error:
+        print_message(f"{operation.name}: {describe_error(error)}")

@@ -18,6 +18,7 @@ from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.apply.diagnosis import last_output
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.remote.engine import FAILURES, describe_error
 from rosterd_ctl.remote.hosts import Host
@@ -44,6 +45,8 @@ class Switchable(Protocol):
     def has_old(self) -> bool: ...
     @property
     def stops_first(self) -> bool: ...
+    @property
+    def grace_period_s(self) -> float: ...
     def involves(self, container: Container) -> bool: ...
     def stop_old(self) -> None: ...
     def start_new(self) -> None: ...
@@ -52,21 +55,28 @@ class Switchable(Protocol):
 
 
 class SiteSwitch(threading.Thread):
-    """Keeps the new version only once it is approved. Without a `site`, it clears up after a command that has died."""
+    """Keeps the new version only once it is approved. Without a `site`, it clears up after a command that has died.
 
-    def __init__(self, context: ApplyContext, service: str, site: Switchable | None = None) -> None:
+    In place, it only has the site judged; see `watches`.
+    """
+
+    def __init__(
+        self, context: ApplyContext, service: str, site: Switchable | None = None, *, is_in_place: bool = False
+    ) -> None:
         super().__init__(name=service, daemon=True)
         self._context = context
         self._site = site
         stops_first = site is not None and site.stops_first
         self._request = Request(
-            name=f"{context.project}/{service}",
+            name=f"{context.project}/{service}{':workers' if is_in_place else ''}",
             owner=context.person,
             hosts=tuple(host.name for host in context.hosts),
             judging=context.judging,
             stops_first=stops_first,
-            only_recovers=site is None,
+            only_recovers=site is None or is_in_place,
             admits=stops_first,
+            grace_period_s=site.grace_period_s if site and stops_first else 0.0,
+            is_in_place=is_in_place,
         )
         self._probes = Probes(lists_early=True)
         self._may_probe: bool | None = False
@@ -79,6 +89,8 @@ class SiteSwitch(threading.Thread):
         """The balancer's token for its state machine."""
         self._has_command_failed = False
         self._was_told_to_start = False
+        self._is_misunderstood = False
+        """The balancer is too old for a deploy in place."""
         self._last_line = ""
         self._start_error = ""
         self._balancer_error = ""
@@ -94,6 +106,15 @@ class SiteSwitch(threading.Thread):
     def has_ended(self) -> bool:
         """True if the balancer has ended the switch. The thread also ends when the balancer is lost."""
         return self.exit_code is not None
+
+    @property
+    def is_cancelled(self) -> bool:
+        return self._decision is Decision.CANCELLED
+
+    @property
+    def has_refused(self) -> bool:
+        """True if the balancer has ended the switch with an error, before anything was started."""
+        return bool(self.exit_code) and not self._was_told_to_start and not self._is_misunderstood
 
     @property
     def failure(self) -> str:
@@ -132,6 +153,8 @@ class SiteSwitch(threading.Thread):
         self._may_probe = answer.may_probe
         self.aftermath = answer.aftermath
         self._has_command_failed = False
+        if self._request.is_in_place and not answer.is_in_place and not self._is_misunderstood:
+            self._leave_unjudged()
         with self._renewing(number):
             for command in answer.commands:
                 try:
@@ -143,6 +166,12 @@ class SiteSwitch(threading.Thread):
                         self._start_error = describe_error(error)
         self.exit_code = answer.exit_code
 
+    def _leave_unjudged(self) -> None:
+        balancer, upgrade = self._context.balancer.name, rosterctl("setup")
+        self._print(f"warning: not judged, since the balancer on {balancer} is older than 0.7.0: {upgrade} upgrades it")
+        self._is_misunderstood = True
+        self.decide(Decision.CANCELLED)
+
     def _await_news(self) -> None:
         """Wait for a decision or `ask_again`, but not so long that the balancers take the deploy for abandoned."""
         if self._decision is Decision.PENDING:
@@ -151,7 +180,8 @@ class SiteSwitch(threading.Thread):
 
     def _print(self, text: str) -> None:
         self._last_line = text
-        print_message(f"{self.name}: {text}")
+        if not self._is_misunderstood:
+            print_message(f"{self.name}: {text}")
 
     @contextlib.contextmanager
     def _forwarding_decision(self, number: int) -> Iterator[None]:
@@ -224,6 +254,9 @@ class SiteSwitch(threading.Thread):
         return containers
 
     def _is_reported(self, container: Container) -> bool:
+        if self._request.is_in_place and self._site:
+            is_understood = bool(self._state) and not self._is_misunderstood
+            return is_understood and self._site.involves(container)
         if self._is_holding and container.id in self._seen_running:  # an old one may end again after the undo
             return True
         return container.is_running or (self._site is not None and self._site.involves(container))

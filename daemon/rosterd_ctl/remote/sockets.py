@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+from enum import Enum, auto
 from typing import Final
 
 from docker.errors import APIError
@@ -9,20 +11,46 @@ from docker.errors import APIError
 from rosterd_ctl.remote.engine import Engine
 
 READ_TABLES: Final = ("cat", "/proc/net/tcp", "/proc/net/tcp6", "/proc/net/unix")
-_LISTENING: Final = ("0A", "00010000")
+_TCP_LISTENS, _UNIX_LISTENS = "0A", "00010000"
 """In the fourth column: the state of a TCP socket, and the flags of a Unix socket."""
 _DOCKERS_RESOLVER: Final = "0B00007F:"
+_LOOPBACK: Final = re.compile(r"(0{16}FFFF0000)?[0-9A-F]{6}7F:|0{24}01000000:")
+
+
+class Listening(Enum):
+    """Where a container accepts connections."""
+
+    NOWHERE = auto()
+    LOCALLY = auto()
+    """Only on a Unix socket, or on the loopback address."""
+    ON_NETWORK = auto()
+    UNKNOWN = auto()
+    """The image has no `cat` to tell."""
 
 
 def listens(engine: Engine, container: str) -> bool | None:
     """Return None if the image has no `cat` to tell."""
+    listening = read_listening(engine, container)
+    return None if listening is Listening.UNKNOWN else listening is not Listening.NOWHERE
+
+
+def read_listening(engine: Engine, container: str) -> Listening:
     try:
         _, tables, _ = engine.execute(container, READ_TABLES)
     except APIError:  # it does not run
-        return False
-    return has_listener(tables) if "local_address" in tables else None
+        return Listening.NOWHERE
+    return parse_listening(tables)
 
 
-def has_listener(tables: str) -> bool:
-    rows = (row for row in map(str.split, tables.splitlines()) if len(row) > 3)
-    return any(row[3] in _LISTENING and not row[1].startswith(_DOCKERS_RESOLVER) for row in rows)
+def parse_listening(tables: str) -> Listening:
+    if "local_address" not in tables:
+        return Listening.UNKNOWN
+    listening = Listening.NOWHERE
+    for row in map(str.split, tables.splitlines()):
+        if len(row) < 4 or row[1].startswith(_DOCKERS_RESOLVER):
+            continue
+        if row[3] == _TCP_LISTENS and not _LOOPBACK.match(row[1]):
+            return Listening.ON_NETWORK
+        if row[3] in (_TCP_LISTENS, _UNIX_LISTENS):
+            listening = Listening.LOCALLY
+    return listening

@@ -54,6 +54,7 @@ class _Watch:
     worse: Worse | None = None
     has_held: bool = False
     is_visited: bool = False
+    old_status: int = 200
 
     def side_of(self, member):
         return self.switch.side_of(member.identity, self.present_before)
@@ -68,12 +69,12 @@ class _Driver:
 
 
 class Balancer:
-    """`drained` has the containers that a person has drained."""
+    """`drained` has the containers that a person has drained. One that `is_older` knows no deploy in place."""
 
     def __init__(self, machine, machines):
         self._machine, self._machines, self._scheduler = machine, machines, machine.scheduler
         self._watches, self._retired, self._numbers = {}, set(), count()
-        self.drained = set()
+        self.drained, self.is_older = set(), False
 
     def serving(self, site):
         """Return the members that get the requests of `project/service`."""
@@ -115,7 +116,20 @@ class Balancer:
                     yield Member(container, machine.name, listens and is_checked and not is_barred)
 
     def _members_of(self, site):
-        return [member for member in self._members() if member.site == site]
+        return [member for member in self._members() if member.site == site.removesuffix(":workers")]
+
+    def _is_broken_by_worker(self):
+        containers = (container for machine in self._machines for container in machine.docker.all())
+        return any(container.is_running and container.behaviour is Behaviour.BREAKS_SITES for container in containers)
+
+    def _tried(self, deploy):
+        """A site that a worker breaks passes its health check, and fails its pages."""
+        watch, status = self._watches.get(deploy.switch.name), 500 if self._is_broken_by_worker() else 200
+        if not deploy.is_in_place or not watch:
+            return Tried(200, 200)
+        if deploy.step is DeployStep.TRY_OLD:
+            watch.old_status = status
+        return Tried(watch.old_status, status, status > watch.old_status, f"GET / gives {status}")
 
     def _judged(self, site):
         """A balancer takes a bad version back by itself, also without a client."""
@@ -196,7 +210,8 @@ class Balancer:
             return state_in(message.state)
         if isinstance(message, Report):
             number = str(next(self._numbers))
-            return first_state(message.request, OF_PROJECT, number, number, self._scheduler.now)
+            request = replace(message.request, is_in_place=False) if self.is_older else message.request
+            return first_state(request, OF_PROJECT, number, number, self._scheduler.now)
         return None
 
     def _take(self, message, driver, pipe):
@@ -245,12 +260,14 @@ class Balancer:
             standings={self._machine.name: answer} if isinstance(answer, Standing) else {},
             conflict=answer if isinstance(answer, Conflict) else None,
             problems=[f"{member.identity} fails its health check" for member in awaited if not member.is_up],
-            tried=dict.fromkeys(paths_to_try(deploy, Verdict()), Tried(200, 200)),
+            tried=dict.fromkeys(paths_to_try(deploy, Verdict()), self._tried(deploy)),
         )
 
     def _hear(self, switch):
         now, watch, members = self._scheduler.now, self._judged(switch.name), self._members_of(switch.name)
         rival = watch and Conflict(watch.switch, now - watch.heard_at)
+        if switch.is_in_place and watch and watch.switch.id != switch.id:
+            watch = None
         if watch and watch.switch.id == switch.id:
             if switch.holder not in ("", watch.switch.holder) and not rival.is_abandoned:
                 return rival
@@ -267,6 +284,5 @@ class Balancer:
         watch.has_held |= switch.holds_requests
         sides = [watch.side_of(member) for member in members if member.is_up]
         new_up = sides.count(Side.NEW)
-        return Standing(
-            phase, old_up=len(sides) - new_up, new_up=new_up, verdict=Verdict(notes=Notes(worse=watch.worse))
-        )
+        verdict = Verdict(notes=Notes(worse=watch.worse))
+        return Standing(phase, True, len(sides) - new_up, new_up, verdict=verdict, is_in_place=switch.is_in_place)

@@ -188,6 +188,8 @@ class FakeEngine(Engine):
             case ["rosterd", "maint", "--reason=rosterctl down", "--force", *nodes]:
                 self.api.machine.balancer.drain(nodes)
                 return 0, "", ""
+            case ["cat", "/proc/net/tcp", *_] if tuple(command) not in self.api.machine.programs:
+                return 0, "sl local_address rem_address st\n", ""  # nothing listens
         return self.api.machine.programs[tuple(command)](container)
 
     def converse(self, _container, _command):

@@ -34,6 +34,7 @@ class Behaviour(StrEnum):
     CRASHES = "crashes"
     FAILS_CHECKS = "fails its checks"
     FAILS_REQUESTS = "fails requests"
+    BREAKS_SITES = "breaks the sites that reach it"
     IGNORES_STOP = "ignores its stop signal"
 
 

@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 
 from rosterd_ctl.apply.proxies import RELOAD_NGINX
-from rosterd_ctl.remote.sockets import READ_TABLES, has_listener
+from rosterd_ctl.remote.sockets import READ_TABLES, Listening, parse_listening
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.world import UPLOADS, Accident, World
 
@@ -79,10 +79,17 @@ def world(empty):
 
 
 @pytest.mark.parametrize(
-    ("row", "listens"), [("", False), (ON_PORT, True), (ON_SOCKET, True)], ids=["no", "tcp", "unix"]
+    ("row", "listening"),
+    [
+        ("", Listening.NOWHERE),
+        (ON_PORT, Listening.ON_NETWORK),
+        (ON_PORT.replace("00000000:2328", "0100007F:2328"), Listening.LOCALLY),
+        (ON_SOCKET, Listening.LOCALLY),
+    ],
+    ids=["no", "tcp", "loopback", "unix"],
 )
-def test_only_an_own_socket_counts_as_listening(row, listens):
-    assert has_listener(IDLE + row) is listens
+def test_only_an_own_socket_counts_as_listening(row, listening):
+    assert parse_listening(IDLE + row) is listening
 
 
 def test_a_proxy_starts_once_its_app_listens_in_a_release_and_a_rollback(world):

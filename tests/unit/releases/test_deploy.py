@@ -359,6 +359,17 @@ def test_no_sequence_of_failures_removes_the_last_serving_container(seed):
         assert "has no running container" in last.messages[-1], last.messages
 
 
+def test_an_older_balancer_finds_no_members_in_a_deploy_in_place():
+    members = frozenset(f"m{number:03}" for number in range(MAX_REPLICAS))
+    name, owner = "n" * deploy_query.MAX_NAME, "o" * deploy_query.MAX_OWNER
+    switch = Switch("12345678", name, "12345678", owner, Phase.SWITCHED, members, members, is_in_place=True)
+    switch = replace(switch, watch_s=86_400, closes=frozenset(sorted(members)[:MAX_CLOSED]), awaits_requests=True)
+    assert len(deploy_query.payload_of(switch)) <= MAX_PAYLOAD
+    assert deploy_query.switch_in(deploy_query.payload_of(switch)) == switch
+    known_to_0_6_0 = deploy_query.switch_of(deploy_query.fields_of(switch)[:13])
+    assert not known_to_0_6_0.old | known_to_0_6_0.new
+
+
 def test_largest_switch_fits_into_a_query():
     members = [frozenset(f"{side}{number:03}" for number in range(MAX_REPLICAS)) for side in "on"]
     name, owner = "n" * deploy_query.MAX_NAME, "o" * deploy_query.MAX_OWNER

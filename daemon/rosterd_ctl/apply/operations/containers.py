@@ -16,7 +16,7 @@ from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container, parse_container
-from rosterd_node.lock.swap import Swap
+from rosterd_node.lock.swap import DEFAULT_STOP_S, Swap
 
 
 class ServiceContainers:
@@ -94,6 +94,15 @@ class ServiceContainers:
                 warn_if_killed(lock.host, container_id)
 
         in_parallel(stop_on, self._locks)
+
+    def grace_period_s(self) -> float:
+        """Return the longer `stop_grace_period` of both versions, so that raising it helps at once."""
+        periods_s = [0.0]
+        for lock, swap in self.swaps.items():
+            one_of_each = (*list(swap.old)[:1], *swap.new[:1])
+            inspections = filter(None, map(lock.host.engine.container, one_of_each))
+            periods_s += [float(inspected["Config"].get("StopTimeout", DEFAULT_STOP_S)) for inspected in inspections]
+        return max(periods_s)
 
     def start_old_on(self, lock: Lock) -> None:
         self.swaps[lock].start_old(lock.host.engine.api)

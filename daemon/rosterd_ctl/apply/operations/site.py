@@ -147,6 +147,10 @@ class Site(Operation):
     def stops_first(self) -> bool:
         return bool(self.step.stop_first_reason) or not self.has_old
 
+    @property
+    def grace_period_s(self) -> float:
+        return max(part.grace_period_s() for part in self.parts)
+
     def involves(self, container: Container) -> bool:
         """Return whether a container is an old one that was stopped, or a new one that was started."""
         if self.containers.is_old(container):
