@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+import socket
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,9 +14,11 @@ import pytest
 from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab, needs_lab
 from testbed.containers.quick_start import failed
+from testbed.polling import until
 from tests.e2e.journal import journal_site, listed_snapshots, read_journal, write_journal
 from tests.e2e.laptop import PROJECTS, stand_in
 from tests.e2e.readme import PYTHON, add_host, containers, printed, until_served, write_project
+from tests.e2e.slow_starter import FRONT, UPLOADS, slow_starter
 
 pytestmark = needs_lab
 
@@ -165,6 +168,39 @@ def test_app_behind_nginx_is_released_undone_and_rolled_back_with_it(lab: Lab, w
     assert failed(responses) == []
     assert {response.body.split()[0] for response in responses} == {"1", "2"}
     assert Project(web, "wiki", {}, "rosterctl deploy").outcomes == ["kept", "kept", "undone", "kept"]
+
+
+def test_app_that_breaks_a_page_behind_an_unknown_front_is_undone(lab: Lab, web: Host) -> None:
+    front = {"image": "my-app", "entrypoint": [*PYTHON, FRONT], "labels": ["rosterd.hosts=front", "rosterd.port=8000"]}
+    write_project(web, "front", {"front": front, "api": slow_starter(web.home / "front")})
+    web.run("cd front; rosterctl deploy --watch 0")
+    with lab.stranger.traffic(web.address, "front/cart", rate=5):
+        until_served(lab, web, 1, "front/cart", "1")
+        broken = web.attempt("cd front; VERSION=broken rosterctl deploy")
+        assert (broken.returncode, "GET /cart got 500" in broken.stderr) == (1, True), broken.stderr
+        until_served(lab, web, 1, "front/cart", "1")
+        good = web.attempt("cd front; VERSION=2 rosterctl deploy --watch 3")
+        assert (good.returncode, "0 failed" in good.stderr) == (0, True), good.stderr
+
+
+def test_site_with_a_volume_finishes_an_upload_and_is_not_probed_early(lab: Lab, web: Host) -> None:
+    site = slow_starter(web.home / "files") | UPLOADS
+    write_project(web, "files", {"app": site}, volumes={"files": {}})
+    web.run("cd files; rosterctl deploy --watch 0")
+    until_served(lab, web, 1, "files", "1")
+    output = web.home / "files.log"
+    output.touch()
+    with lab.stranger.thread() as thread:
+        upload = thread.submit(socket.create_connection, (web.address, 80), 60).result()
+    with upload, lab.stranger.traffic(web.address, "files/", rate=5) as responses, ThreadPoolExecutor() as threads:
+        upload.sendall(b"POST / HTTP/1.1\r\nHost: files\r\nContent-Length: 2\r\n\r\n")
+        deploy = threads.submit(web.attempt, f"cd files; VERSION=2 rosterctl deploy --watch 0 2>{output}")
+        until(lambda: "1 write in progress" in output.read_text(), "the wait for the upload", details=output.read_text)
+        upload.sendall(b"ok")
+        assert upload.recv(100).split()[1] == b"200"
+        assert deploy.result().returncode == 0, output.read_text()
+        until_served(lab, web, 1, "files", "2")
+    assert failed(responses) == []
 
 
 @pytest.mark.release
