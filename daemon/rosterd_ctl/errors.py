@@ -1,7 +1,7 @@
 """The ways in which a command ends badly. The text of each has the cause and the remedy."""
 
 import errno
-import tempfile
+import os
 
 
 class CtlError(Exception):
@@ -23,7 +23,7 @@ class LocalFault(CtlError):
         if error.filename:
             text = f"{error.filename}: {error.strerror}"
         elif error.errno == errno.ENOSPC:
-            text = f"this machine's disk is full: make room, also in {tempfile.gettempdir()}"
+            text = f"this machine's disk is full: make room, also in {os.environ.get('TMPDIR') or '/tmp'}"  # noqa: S108
         elif error.errno == errno.EMFILE:
             text = "this machine allows too few open files: raise `ulimit -n`"
         else:

@@ -24,6 +24,12 @@ yes_option = click.option("--yes", is_flag=True, help="Agree to all questions")
 
 def project_options(*file_flags: str) -> list[click.Option]:
     """Return the common options. They may stand before the command, as for Compose, or after it."""
+    return list(_shared_options(*file_flags))
+
+
+@functools.cache
+def _shared_options(*file_flags: str) -> tuple[click.Option, ...]:
+    """Make the common options once, and not for each of some forty commands."""
 
     def note(context: click.Context, option: click.Parameter, value: str | tuple[object, ...] | None) -> None:
         chosen = context.meta.setdefault(__name__, {})
@@ -34,14 +40,14 @@ def project_options(*file_flags: str) -> list[click.Option]:
 
     file = click.Path(dir_okay=False, path_type=Path)
     option = functools.partial(click.Option, expose_value=False, callback=note)
-    return [
+    return (
         option([*file_flags, "files"], type=file, multiple=True, help="A Compose file"),
         option(["-p", "--project-name", "name"], metavar="NAME", help="The project's name"),
         option(["--env-file", "env_files"], type=file, multiple=True, help="A file with variables for Compose"),
         option(["--profile", "profiles"], metavar="NAME", multiple=True, help="A Compose profile to turn on"),
         option(["--on", "hosts"], metavar="HOST", multiple=True, help="A host, in place of x-rosterd.hosts"),
         verbose_option(),
-    ]
+    )
 
 
 def has_empty_name() -> bool:
