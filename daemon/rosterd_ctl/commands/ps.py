@@ -11,6 +11,7 @@ import click
 
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_table
+from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.planning.one_off import require_known
 from rosterd_ctl.project import units
 from rosterd_ctl.project.model import APP
@@ -63,8 +64,9 @@ def show_containers(session: Session, services: Collection[str], *, as_json: boo
     """Print the containers of these services, or of all. Return whether the list is whole, which needs every host."""
     seen = session.survey()
     entries: list[Entry] = []
-    for host in session.hosts:
-        entries += (Entry.of(container, host.name, seen.history) for container in host.all_containers(session.project))
+    listings = in_parallel(lambda host: host.all_containers(session.project), session.hosts)
+    for host, containers in zip(session.hosts, listings, strict=True):
+        entries += (Entry.of(container, host.name, seen.history) for container in containers)
     for service in services:
         require_known(service, {*seen.history.services, *(entry.service for entry in entries)})
     entries = [entry for entry in entries if not services or entry.service in services]

@@ -9,7 +9,7 @@ import posixpath
 import tarfile
 import time
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from http import HTTPStatus
 from itertools import islice
@@ -55,6 +55,8 @@ class Host:
     image: str
     log_keepers: list[Callable[[str], None]] = field(default_factory=list)
     """There is one while this run has the project's lock here."""
+    former_address: str = ""
+    """The address that it has lost before it took this one."""
 
     def containers(self, project: str, service: str = "") -> list[Container]:
         labels = [f"{PROJECT}={project}", f"{ONE_OFF}=False"]
@@ -203,7 +205,8 @@ def member_at(url: str, engine: Engine) -> Host | None:
     if not agent or not stored:
         return None
     fields = json.loads(stored)
-    return Host(url, engine, fields["name"], fields["address"], fields["settings"], agent["Image"])
+    host = Host(url, engine, fields["name"], fields["address"], fields["settings"], agent["Image"])
+    return replace(host, former_address=fields.get("former_address", ""))
 
 
 def _read_agent_file(engine: Engine, path: Path) -> bytes | None:

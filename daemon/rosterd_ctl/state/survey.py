@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from docker.errors import APIError
 
 from rosterd_ctl import log
-from rosterd_ctl.jobs import in_parallel
-from rosterd_ctl.project.model import Document, Storage
+from rosterd_ctl.jobs import in_background, in_parallel
+from rosterd_ctl.project.model import Storage
 from rosterd_ctl.project.sources import SEEDED_AT
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.images import date_of, fingerprint_of
@@ -89,18 +89,27 @@ def _read(host: Host, project: str) -> _Reading:
 
 
 def _read_once(host: Host, project: str) -> _Reading:
-    engine, folder = host.engine, project_folder(project)
-    containers = host.containers(project)
-    with engine.mounted(host.image, ROOT) as window:
+    """Read the records and the engine's lists side by side, since each takes several round trips."""
+    seeded_folder = f"{project_folder(project)}/{Storage.SEEDED}/"
+    with in_background(lambda: _read_engine(host, project)) as reading, host.engine.mounted(host.image, ROOT) as window:
         history, ledger = read_records(host, window, project)
-        paths = {mount.source for container in containers for mount in container.mounts.values()}
+        state = reading.result()
+        paths = {mount.source for container in state.containers for mount in container.mounts.values()}
         paths.update(history.layout.paths.get(host.name, {}).values())
-        seeded = [path for path in paths if path.startswith(f"{folder}/{Storage.SEEDED}/")]
+        seeded = [path for path in paths if path.startswith(seeded_folder)]
         untouched = frozenset(path for path in seeded if host.changed_at(window, path) in (SEEDED_AT, None))
+    state = replace(state, untouched=untouched, image_dates=_image_dates(host, project, history, state.image_dates))
+    return _Reading(host, state, history, ledger)
+
+
+def _read_engine(host: Host, project: str) -> HostState:
+    """Return the part of a host's state that needs no records."""
+    engine = host.engine
+    containers = host.containers(project)
     image_ids = {container.image_id for container in containers}
     images = {image_id: image for image_id in image_ids if (image := engine.image(image_id))}
     everything = map(parse_neighbour, engine.api.containers(all=True))
-    state = HostState(
+    return HostState(
         name=host.name,
         url=host.url,
         address=host.address,
@@ -109,13 +118,11 @@ def _read_once(host: Host, project: str) -> _Reading:
         neighbours=tuple(container for container in everything if container.labels.get(PROJECT) != project),
         fingerprints={image_id: fingerprint_of(image) for image_id, image in images.items()},
         image_environments={image_id: parse_environment(image) for image_id, image in images.items()},
-        image_dates=_image_dates(host, project, history, images.values()),
+        image_dates={fingerprint_of(image): date_of(image) for image in images.values()},
         volumes={volume["Name"]: volume for volume in engine.api.volumes()["Volumes"] or ()},
         networks={network["Name"]: network for network in engine.api.networks()},
-        untouched=untouched,
         now=engine.now(),
     )
-    return _Reading(host, state, history, ledger)
 
 
 def read_records(host: Host, window: str, project: str) -> tuple[History, Ledger]:
@@ -127,12 +134,12 @@ def read_records(host: Host, window: str, project: str) -> tuple[History, Ledger
     return history, ledger
 
 
-def _image_dates(host: Host, project: str, history: History, in_use: Iterable[Document]) -> dict[str, str]:
+def _image_dates(host: Host, project: str, history: History, in_use: Mapping[str, str]) -> dict[str, str]:
     """Return the dates of the images in use and of the released ones, by their fingerprints.
 
     A released image may have lost its containers, and a host of 0.5.0 has no ledger that knows its date.
     """
-    dates = {fingerprint_of(image): date_of(image) for image in in_use}
+    dates = dict(in_use)
     for name, service in history.services.items():
         is_unused = host.name in history.hosts_of(name) and service.image.fingerprint not in dates
         if is_unused and (image := host.engine.image(service.image.release_tag(project))):

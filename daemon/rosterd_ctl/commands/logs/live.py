@@ -19,7 +19,7 @@ class LiveLog:
     """It repeats no line, also across the container's restarts."""
 
     def __init__(self, host: Host, container: Container, choice: Choice) -> None:
-        self._host, self._container, self._choice = host, container, choice
+        self.host, self._container, self._choice = host, container, choice
         self._source = f"{container.name}@{host.name}"
         self._read_until = ""
         self._has_failed = False
@@ -57,7 +57,7 @@ class LiveLog:
         period = [f"--since={max(self._read_until, self._choice.since)}", f"--until={self._choice.until}"]
         command = ["docker", "logs", "--timestamps", option, *period, self._container.id]
         with open_process(
-            command, self._host.engine.environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace"
+            command, self.host.engine.environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace"
         ) as docker:
             for line in parse_lines(docker.stdout or (), self._source, self._read_until):
                 self._read_until = max(self._read_until, line.stamp)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import chain
 from typing import Final
 
 import click
@@ -20,6 +21,7 @@ from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import rosterctl
+from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.checkout import Targets
 from rosterd_ctl.remote.engine import describe_error
 from rosterd_ctl.remote.hosts import Host
@@ -58,15 +60,22 @@ def show_logs(session: Session, choice: Choice, *, follow: bool, timestamps: boo
     hosts, targets = session.hosts, session.chosen.targets
     found = find_logs(hosts, targets, choice)
     logs = {container.id: LiveLog(host, container, choice) for host, container in found.live}
-    lines = list(found.kept_lines)
-    for log in logs.values():
-        lines += log.last_lines()
-    for line in sorted(lines):
+    for line in sorted([*found.kept_lines, *_last_lines(logs.values())]):
         show(line)
     if follow:
         wait_until(follow_until_end, limit_s=None, poll_s=LOOK_AGAIN_S)
     if found.unread_hosts:
         raise CtlError(f"the logs of removed containers on {', '.join(found.unread_hosts)} are left out: see above")
+
+
+def _last_lines(logs: Collection[LiveLog]) -> list[Line]:
+    """Read the hosts at once, but the logs of one host in turn, since each may take one of sshd's few sessions."""
+
+    def read(host: Host) -> list[Line]:
+        return list(chain.from_iterable(log.last_lines() for log in logs if log.host is host))
+
+    hosts = dict.fromkeys(log.host for log in logs)
+    return list(chain.from_iterable(in_parallel(read, hosts)))
 
 
 def find_logs(hosts: Sequence[Host], targets: Targets, choice: Choice) -> Found:
@@ -132,12 +141,16 @@ def _is_about_project(choice: Choice) -> bool:
 
 
 def _containers(hosts: Sequence[Host], targets: Targets, choice: Choice) -> Iterator[tuple[Host, Container]]:
-    for host in hosts:
+    def chosen_on(host: Host) -> list[Container]:
         own = (host.engine.container(name) for name in choice.services if name in OWN_CONTAINERS)
-        yield from ((host, parse_container(inspected)) for inspected in own if inspected)
+        chosen = [parse_container(inspected) for inspected in own if inspected]
         if _is_about_project(choice):
             containers = host.containers(targets.project)
-            yield from ((host, container) for container in containers if choice.has_service(container.service))
+            chosen += (container for container in containers if choice.has_service(container.service))
+        return chosen
+
+    for host, containers in zip(hosts, in_parallel(chosen_on, hosts), strict=True):
+        yield from ((host, container) for container in containers)
 
 
 def _life_of(container: Container) -> Life:

@@ -88,11 +88,16 @@ def _read_status(
         session.found.add_balancer()
     balancer = session.balancer
     found = Findings(_project_in_question(session), _unreachable(session))
-    with in_background(lambda: calls.captured(balancer, ["status", *arguments], in_colour=in_colour)) as asked:
+    known = list(session.hosts)
+    with (
+        in_background(lambda: calls.captured(balancer, ["status", *arguments], in_colour=in_colour)) as asked,
+        in_background(lambda: _address_problems(known)) as of_known,
+    ):
         try:
             if found.project and not is_surveyed:
                 _survey(session)
-            found = replace(found, address_problems=list(chain(*in_parallel(address_problems, session.hosts))))
+            added = [host for host in session.hosts if host not in known]
+            found = replace(found, address_problems=[*of_known.result(), *_address_problems(added)])
             found = replace(found, balancer_problems=_other_balancers_problems(session))
             if found.project:
                 found = _with_project(found, session)
@@ -103,6 +108,10 @@ def _read_status(
     if found.is_being_released:
         print_message(f"note: {found.project} is being released")
     return done, found
+
+
+def _address_problems(hosts: Sequence[Host]) -> list[str]:
+    return list(chain(*in_parallel(address_problems, hosts)))
 
 
 def _other_balancers_problems(session: Session) -> list[str]:
