@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from typing import Final
 
 from docker.errors import APIError
@@ -37,7 +36,7 @@ def address_after_setup(host: Host, declared: str) -> str | None:
 def address_problems(host: Host) -> list[str]:
     """Return a sentence if the host waits for its address, and one for each port that is published at an old one."""
     problems = []
-    old_addresses = {json.loads(host.engine.read(AGENT, str(config.CONFIG)) or "{}").get("former_address")}
+    old_addresses = {host.former_address}
     note = parse_note((host.engine.read(AGENT, str(config.ADDRESS_NOTE)) or b"").decode(errors="replace"))
     if note and note.own == host.address and (note.problem or note.in_use != note.own):
         old_addresses.add(note.own)
