@@ -16,6 +16,7 @@ from typing import Final
 
 import click
 
+from rosterd import __version__
 from rosterd_ctl import log
 from rosterd_ctl.cli import containers, down, hosts, logs, passthrough, releases
 from rosterd_ctl.cli.options import project_options
@@ -63,7 +64,7 @@ class _Group(click.Group):
 
 
 @click.group("rosterctl", cls=_Group, commands=COMMANDS, params=project_options("-f", "--file"))
-@click.version_option(package_name="rosterd")
+@click.version_option(__version__)
 def app() -> None:
     """Release a Compose project on Docker hosts, behind rosterd. Run it in the project's folder.
 
