@@ -40,6 +40,7 @@ _PROGRAMS: Final = (
     "rosterd members",
     "rosterd status",
     "rosterd",
+    "sh",
 )
 """A command is logged as the first of these with which it begins."""
 _SCRIPT: Final = "rosterd-host"

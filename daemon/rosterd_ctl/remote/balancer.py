@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 from collections.abc import Collection, Sequence
 from functools import partial
@@ -17,6 +18,12 @@ from rosterd_ctl.remote.serving import SHORT_ID, Serving
 
 NO_SUCH_MODULE: Final = 1
 """The exit code of `python -m`."""
+
+_GET_FROM_DAEMON: Final = r"""
+grep -qsw admin /etc/rosterd/local/rosterd.toml && exit
+printf 'GET %s HTTP/1.0\r\nHost: 127.0.0.1:9780\r\n\r\n' "$0" | socat -t5 - TCP:127.0.0.1:9780,shut-none
+"""
+"""Prints the daemon's response for the path in $0, unless the user's settings may have moved its interface."""
 
 
 def serving(hosts: Sequence[Host], project: str, skipped: Collection[str] = ()) -> Serving:
@@ -64,7 +71,16 @@ def read_view(host: Host) -> View:
 
 
 def _ask(host: Host, command: str) -> Document:
-    """The exit code does not tell whether the daemon has responded: it is also 1 while any site is down."""
+    """Return what `rosterd COMMAND --json` prints, which is the daemon's response for /v1/COMMAND.
+
+    The command starts a Python on the host. So it runs only if the daemon is not found where it usually is: it knows
+    where else to look, and explains a failure. Its exit code tells nothing, since that is 1 while any site is down.
+    """
+    _, response, _ = host.engine.execute(BALANCER, ["sh", "-c", _GET_FROM_DAEMON, f"/v1/{command}"])
+    head, _, body = response.partition("\r\n\r\n")
+    if head.split()[1:2] == ["200"] and "x-rosterd-version:" in head.lower():
+        with contextlib.suppress(ValueError):  # it was cut short
+            return dict(json.loads(body))
     exit_code, output, errors = host.engine.execute(BALANCER, ["rosterd", command, "--json"])
     try:
         return dict(json.loads(output))

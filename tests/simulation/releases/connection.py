@@ -21,6 +21,7 @@ from tests.simulation.releases.scheduler import Process, Queue
 REGISTRAR = "rosterd-registrar:latest"
 SLOW_CALLS = ("compose_create", "start", "stop", "load_image")
 CALL_S = 0.25
+RESPONSE_HEAD = "HTTP/1.0 200 OK\r\nX-Rosterd-Version: 0.6.0\r\n\r\n"
 
 
 class Machine:
@@ -183,8 +184,10 @@ class FakeEngine(Engine):
                 return 0, "", ""
             case ["rosterd", "status", "--json"]:
                 return 0, json.dumps(self.api.machine.balancer.status()), ""
-            case ["rosterd", "members", "--json"]:
-                return 0, json.dumps(self.api.machine.balancer.members()), ""
+            case ["sh", "-c", _, "/v1/status"]:
+                return 0, RESPONSE_HEAD + json.dumps(self.api.machine.balancer.status()), ""
+            case ["sh", "-c", _, "/v1/members"]:
+                return 0, RESPONSE_HEAD + json.dumps(self.api.machine.balancer.members()), ""
             case ["rosterd", "maint", "--reason=rosterctl down", "--force", *nodes]:
                 self.api.machine.balancer.drain(nodes)
                 return 0, "", ""
