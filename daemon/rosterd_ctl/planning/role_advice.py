@@ -33,31 +33,42 @@ def for_deploy(
     definitions: Definitions, created: Sequence[Service], behind: Sequence[Service], history: History
 ) -> Advice:
     """Return the advice for a deploy. `behind` are the changed data services that the user may expect it to release."""
-    project, advice = definitions.project, Advice()
-
-    guessed = guesses.guessed_data(project)
-    if apps := [service.name for service in behind if service in guessed and guesses.may_be_app(project, service)]:
-        if roles.asks_if_behind(history):
-            advice.half_release.append(_behind_by_guess(project, apps))
-        elif created:
-            advice.doubts.append(_behind_by_guess(project, apps))
-        else:
-            advice.warnings.append(_behind_by_guess(project, apps))
-
-    if unlisted := [service for service in project.services_of_kind(Kind.DATA) if roles.is_unlisted(service)]:
-        has_changed = any(service in behind for service in unlisted)
-        (advice.half_release if has_changed else advice.warnings).append(_still_data(unlisted))
-
+    project = definitions.project
+    advice = _on_data_left_behind(project, behind, history, has_steps=bool(created))
     for service in created:
         hosts = definitions.placement.hosts[service.name]
         if len(hosts) > 1 and not service.hosts and guesses.may_inherit_app(project, service):
-            is_agreed = sum(bool(host.running(service.name)) for host in hosts) > 1
-            is_agreed = is_agreed or len(history.hosts_of(service.name)) > 1
-            (advice.warnings if is_agreed else advice.questions).append(_runs_on_each_host(service))
+            if len(history.hosts_of(service.name)) > 1:  # an earlier release has put it there
+                advice.warnings.append(_runs_on_each_host(service))
+            else:
+                advice.questions.append(_runs_on_each_host(service))
         advice.notes += _service_notes(definitions, service, history)
+    advice.warnings += _store_warnings(project, created, history)
 
-    if history.current is None and any(guesses.data_doubts(project)):
-        advice.notes.append(f"the data services are a guess. To declare them, {_line_to_paste(project)}")
+    if history.current is None:
+        advice.notes += _first_plan_notes(project)
+    return advice
+
+
+def _on_data_left_behind(project: Project, behind: Sequence[Service], history: History, *, has_steps: bool) -> Advice:
+    """Return the advice on the services that count as data, although the file does not say that they are."""
+    advice = Advice()
+    doubtful = [service for service in guesses.doubtful_data(project) if service in behind]
+    apps = [service.name for service in doubtful if guesses.may_be_app(project, service)]
+    if apps and roles.asks_if_behind(history):
+        advice.half_release.append(_half_release(project, apps))
+    elif apps and has_steps:
+        advice.doubts.append(_half_release(project, apps))
+    elif apps:
+        advice.warnings.append(_half_release(project, apps))
+    if others := [service.name for service in doubtful if service.name not in apps]:
+        advice.warnings.append(_behind_by_guess(others))
+
+    unlisted = [service for service in project.services_of_kind(Kind.DATA) if roles.is_unlisted(service)]
+    if any(service in behind for service in unlisted):
+        advice.half_release.append(_still_data(unlisted))
+    elif unlisted:
+        advice.warnings.append(_still_data(unlisted))
     return advice
 
 
@@ -67,10 +78,10 @@ def for_rollback(target: Project, restored: Project, created: Sequence[Service],
     for name, earlier in target.services.items():
         service = restored.services[name]
         has_left_data = service.kind in (Kind.SITE, Kind.WORKER)
-        may_be_app = service in guesses.guessed_data(restored) and guesses.may_be_app(restored, service)
+        may_be_app = service in guesses.doubtful_data(restored) and guesses.may_be_app(restored, service)
         if service.image.fingerprint != earlier.image.fingerprint and (has_left_data or may_be_app):
             advice.warnings.append(
-                f"{name} keeps its image, since it has run as data, and an older image may not read its files. "
+                f"{name}: it keeps its image, since it has run as data, and an older image may not read its files. "
                 f"To take it back too, check out the earlier source, and run {rosterctl('deploy', name)}"
             )
     if jobs := [service.name for service in created if _is_job(service, history)]:
@@ -78,10 +89,11 @@ def for_rollback(target: Project, restored: Project, created: Sequence[Service],
             f"this rollback runs the earlier version of these jobs again: {', '.join(jobs)}. "
             "A rollback never runs a service with x-rosterd.kind: migration"
         )
+    advice.warnings += _store_warnings(restored, created, history)
     return advice
 
 
-def _behind_by_guess(project: Project, names: Sequence[str]) -> str:
+def _half_release(project: Project, names: Sequence[str]) -> str:
     return (
         f"half a release: the changes to {', '.join(names)} are not applied. What has a volume counts as data, but "
         f"this may be your app. To release it now, run {rosterctl('deploy', *names)}. To end the guess, "
@@ -89,12 +101,44 @@ def _behind_by_guess(project: Project, names: Sequence[str]) -> str:
     )
 
 
+def _behind_by_guess(names: Sequence[str]) -> str:
+    return (
+        f"the changes to {', '.join(names)} are not applied, since what has a volume counts as data: "
+        f"run {rosterctl('deploy', *names)}. To end the guess, list only the real data services in x-rosterd.data"
+    )
+
+
+def _first_plan_notes(project: Project) -> Iterator[str]:
+    """Yield the line to paste, if any guess of data is in doubt."""
+    stores = [name for name, service in project.services.items() if guesses.may_be_store(project, service)]
+    if stores or guesses.doubtful_data(project):
+        yield f"the data services are a guess. To declare them, {_line_to_paste(project)}"
+
+
 def _line_to_paste(project: Project) -> str:
+    """Return the advice to add `x-rosterd.data`, with the services that may belong on the other side."""
     data = guesses.likely_data(project)
-    line = f"add `data: [{', '.join(data)}]` to x-rosterd"
-    if left_out := [service.name for service in guesses.guessed_data(project) if service.name not in data]:
-        line += f". Also list any of {', '.join(left_out)} that must never get an older image"
-    return line
+    doubtful = [service.name for service in guesses.doubtful_data(project)]
+    stores = [name for name, service in project.services.items() if guesses.may_be_store(project, service)]
+    advice = f"add `data: [{', '.join(data)}]` to x-rosterd"
+    if listed := [name for name in doubtful if name in data]:
+        advice += f". Leave out what is a part of your app: check {', '.join(listed)}"
+    if left_out := [name for name in (*doubtful, *stores) if name not in data]:
+        advice += f". Add what must never get an older image: check {', '.join(left_out)}"
+    return advice
+
+
+def _store_warnings(project: Project, created: Sequence[Service], history: History) -> Iterator[str]:
+    """Yield a warning for each site that may be a store, and that gets another image."""
+    for service in created:
+        released = history.services.get(service.name)
+        if released is None or released.follows_list or released.image.fingerprint == service.image.fingerprint:
+            continue
+        if guesses.may_be_store(project, service):
+            yield (
+                f"{service.name}: it counts as a site, so an undo or a rollback gives it an older image on the same "
+                "volume. If it is a store, such as MinIO, list it in x-rosterd.data"
+            )
 
 
 def _still_data(services: Sequence[Service]) -> str:

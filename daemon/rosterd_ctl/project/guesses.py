@@ -3,7 +3,7 @@
 | question | function |
 |---|---|
 | which services would `x-rosterd.data` list? | `guess_data`, less those that `promote_apps` takes out |
-| is that guess wrong? | `may_be_app` |
+| is that guess wrong? | `doubtful_data`, `may_be_app` and `may_be_store` |
 | does the list lack a database? | `database_signs` |
 | is it the app behind a site? | `sites_in_front` |
 | does it pass requests on to another service? | `may_proxy` |
@@ -104,6 +104,20 @@ def may_be_app(project: Project, service: Service) -> bool:
         return False
     same_image = [other for other in project.services.values() if other.image.fingerprint == service.image.fingerprint]
     return any(_uses_database(project, other) for other in same_image) or bool(sites_in_front(project, service))
+
+
+def doubtful_data(project: Project) -> list[Service]:
+    """Return the guessed data that has no database's port."""
+    return [service for service in guessed_data(project) if not _database_ports(service)]
+
+
+def may_be_store(project: Project, site: Service) -> bool:
+    """Return whether a site may rather be data with a route, as MinIO is."""
+    if site.kind is not Kind.SITE or site.declared_kind or site.follows_list or site.image.is_built:
+        return False
+    others = [other for other in project.services.values() if other.image.fingerprint != site.image.fingerprint]
+    has_clients = any(other.connects_to(site.name) for other in others)
+    return has_clients and bool(_written_mounts(site)) and not _uses_database(project, site)
 
 
 def likely_data(project: Project) -> list[str]:
@@ -234,7 +248,8 @@ def possible_fronts(project: Project, worker: Service) -> list[str]:
         return []
     fronts = []
     for site in _sites(project):
-        is_likely = site.uses(worker.name) or (worker.offered_ports and not _uses_database(project, site))
+        is_unread_front = not site.upstreams and not _uses_database(project, site)
+        is_likely = site.uses(worker.name) or (is_unread_front and worker.offered_ports)
         if is_likely and may_be_behind(project, site, worker):
             fronts.append(site.name)
     return fronts
@@ -319,17 +334,6 @@ def doubts(project: Project) -> Iterator[tuple[str, str]]:
         for site, reason in sites_in_front(project, service).items():
             remedy = "If not, set its x-rosterd.kind: worker, or data"
             yield service.name, f"is the app behind {site}, since {reason}. {remedy}"
-    yield from data_doubts(project)
-
-
-def data_doubts(project: Project) -> Iterator[tuple[str, str]]:
-    """Yield those of the `doubts` that `x-rosterd.data` would end."""
-    for site in _sites(project):
-        is_undeclared = not site.declared_kind and not site.follows_list
-        has_clients = any(other.connects_to(site.name) for other in project.services.values() if other is not site)
-        if is_undeclared and has_clients and _written_mounts(site) and not site.image.is_built:
-            remedy = "If it is a store, such as MinIO, list it in x-rosterd.data"
-            yield site.name, f"is a site, so a rollback gives it an older image on the same volume. {remedy}"
 
     for service in guessed_data(project):
         if sites := sites_in_front(project, service):

@@ -126,7 +126,7 @@ def test_what_was_data_is_released_once_it_is_named_and_never_gets_an_image_from
     assert stepped(rollback(world)) == ["backend"]
     before_the_list = rollback(world, 1)
     assert ("backend" in stepped(before_the_list)) is not is_changed, "only an image that has run since may return"
-    assert any(warning.startswith("backend keeps") for warning in before_the_list.warnings) is is_changed
+    assert any(warning.startswith("backend") for warning in before_the_list.warnings) is is_changed
 
 
 @pytest.mark.usefixtures("store")
@@ -246,7 +246,19 @@ def test_changed_store_is_no_half_release(world):
     world.services["web"]["depends_on"]["backend"] = STARTED
     world.deploy()
     rebuild_all(world)
-    assert (world.plan().behind, world.plan().questions) == (["backend", "db"], [])
+    plan = world.plan()
+    assert (plan.behind, plan.questions) == (["backend", "db"], [])
+    assert ["deploy backend`" in warning for warning in plan.warnings] == [True]
+
+
+@pytest.mark.usefixtures("store")
+def test_site_that_may_be_a_store_gets_another_image_only_with_a_warning(world):
+    world.services["web"]["depends_on"]["minio"] = STARTED
+    world.deploy()
+    world.rebuild("minio")
+    assert world.plan().warnings[0].startswith("minio")
+    world.deploy()
+    assert rollback(world).warnings[0].startswith("minio")
 
 
 # --- fronts, apps and jobs -----------------------------------------------------------------------------------------
