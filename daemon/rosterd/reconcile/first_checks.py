@@ -20,13 +20,16 @@ log = structlog.get_logger(__name__)
 MAX_AT_ONCE: Final = 100
 """Each check takes a file descriptor."""
 
-WITHIN_S: Final = 0.25
-"""A server without a result after this time, including the wait for its turn, is left to HAProxy's check."""
+TURN_WITHIN_S: Final = 0.25
+"""A server whose check has not begun by then is left to HAProxy, so that checks which hang do not hold it up."""
+
+WITHIN_S: Final = 1.0
+"""So is one that has not responded in this time. With less, a busy machine would give up on a whole burst."""
 
 GATHER_S: Final = 0.02
 """How long a result waits for the others, so that the servers are added together and share the waiting requests."""
 
-VALID_S: Final = 1.0
+VALID_S: Final = 2.0
 """How long a passed check counts, if the loop is held up before it adds the server."""
 
 
@@ -85,7 +88,8 @@ class FirstChecks:
 
     async def _run(self, server: Server, target: CheckTarget) -> float | None:
         try:
-            async with asyncio.timeout(WITHIN_S), self._slots:
+            async with asyncio.timeout(TURN_WITHIN_S) as deadline, self._slots:
+                deadline.reschedule(asyncio.get_running_loop().time() + WITHIN_S)
                 has_passed = await self._check(server, target.service)
         except TimeoutError:
             return None
