@@ -204,6 +204,42 @@ def test_site_with_a_volume_finishes_an_upload_and_is_not_probed_early(lab: Lab,
 
 
 @pytest.mark.release
+def test_front_job_and_data_with_a_route_keep_their_roles(lab: Lab, web: Host) -> None:
+    """Only its own code tells the front of `api`. It has a plain `depends_on` to a job, as a site may to Flyway."""
+    front = {"command": [*PYTHON, FRONT + "# ${V}"], "depends_on": ["job"]}
+    services = {
+        "front": {"image": "other-app", "labels": ["rosterd.hosts=roles"], **front},
+        "api": {"image": "my-app", "restart": "always"},
+        "job": {"image": "my-app", "command": [*PYTHON, "import time; time.sleep(2) # ${V}"]},
+        "store": {"image": "${STORE}", "volumes": ["store:/data"], "labels": {"rosterd.hosts": "store"}},
+    }
+    sections = {"volumes": {"store": {}}, "x-rosterd": {"data": ["store"]}}
+    write_project(web, "roles", services, **sections)
+
+    def rosterctl(arguments: str, code: int = 0, version: str = "2", store: str = "other-app") -> str:
+        done = web.attempt(f"cd roles; rosterctl {arguments} --watch 0", {"V": version, "STORE": store})
+        print(f"$ rosterctl {arguments}\n{done.stdout}{done.stderr}")  # noqa: T201  shown if the test fails
+        assert done.returncode == code
+        return done.stderr
+
+    assert "http://store/" in rosterctl("deploy", version="1", store="my-app")
+    until_served(lab, web, 1, "roles", "1")
+    with lab.stranger.traffic(web.address, "store/", rate=5) as responses:
+        assert "without the changes to store" in rosterctl("deploy")
+    assert (failed(responses), {response.body.split()[0] for response in responses}) == ([], {"1"})
+    job_ended_at = web.docker("inspect", "--format={{.State.FinishedAt}}", "roles-job-2")
+    assert "2000" < job_ended_at < web.docker("inspect", "--format={{.State.StartedAt}}", "roles-front-2")
+
+    services["store"]["labels"]["rosterd.allow"] = "0.0.0.0/0"
+    write_project(web, "roles", services, **sections)
+    assert "deploy store" in rosterctl("deploy", 2)
+    rosterctl("deploy store")
+    with lab.stranger.traffic(web.address, "store/", rate=5) as responses:
+        assert "jobs again: job" in rosterctl("rollback")
+    assert (failed(responses), {response.body.split()[0] for response in responses}) == ([], {"2"})
+
+
+@pytest.mark.release
 def test_script_refuses_or_names_what_would_go_wrong(lab: Lab, web: Host) -> None:
     blog = Project(web, "blog", {"worker": {"image": IMAGE}}, "../rosterd-deploy")
     usual = {"volumes": ["./data:/data"], "ports": ["8000", "9000-9009:8000"]}

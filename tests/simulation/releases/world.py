@@ -312,7 +312,7 @@ class World:
         checkout = SimpleNamespace(person=lambda: "ann", has_project=True)
         external = self.source.external if needs.reads_external else External()
         chosen = ChosenProject(selection, checkout, targets, external=external)
-        options = Options(yes=True, judging=judging or Judging(), **options)
+        options = Options(yes=options.pop("yes", True), judging=judging or Judging(), **options)
         command = self.command = Command(on_call=on_call)
         task = self.scheduler.spawn(main, command, is_main=True)
         with contextlib.redirect_stdout(command), contextlib.redirect_stderr(command):

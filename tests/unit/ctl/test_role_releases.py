@@ -77,6 +77,20 @@ def test_release_of_data_that_no_balancer_serves_fails_and_is_not_taken_back(wit
     assert world.served("store") == {"store3"}
 
 
+@pytest.mark.parametrize("has_other_changes", [True, False])
+def test_script_needs_yes_for_half_a_release(world, has_other_changes):
+    database = {"DATABASE_URL": "postgres://db/shop"}
+    world.services["backend"] = {"image": "backend", "volumes": [UPLOADS], "environment": database}
+    world.build("backend")
+    succeed(world.deploy(yes=False))
+    world.build("backend")
+    if has_other_changes:
+        world.build()
+    assert (world.deploy(yes=False).exit_code, world.served()) == (2, {"app1"})
+    succeed(world.deploy())
+    assert world.running("backend") == ["backend1"]
+
+
 @pytest.mark.parametrize("named", [(), ("web",)])
 def test_changed_job_ends_before_its_site_starts(with_job, named):
     world = with_job
