@@ -176,10 +176,10 @@ def test_app_that_breaks_a_page_behind_an_unknown_front_is_undone(lab: Lab, web:
     web.run("cd front; rosterctl deploy --watch 0")
     with lab.stranger.traffic(web.address, "front/cart", rate=5):
         until_served(lab, web, 1, "front/cart", "1")
-        broken = web.attempt("cd front; VERSION=broken rosterctl deploy")
+        broken = web.attempt("cd front; VERSION=broken rosterctl deploy --yes")
         assert (broken.returncode, "GET /cart got 500" in broken.stderr) == (1, True), broken.stderr
         until_served(lab, web, 1, "front/cart", "1")
-        good = web.attempt("cd front; VERSION=2 rosterctl deploy --watch 3")
+        good = web.attempt("cd front; VERSION=2 rosterctl deploy --yes --watch 3")
         assert (good.returncode, "0 failed" in good.stderr) == (0, True), good.stderr
 
 
@@ -194,7 +194,7 @@ def test_site_with_a_volume_finishes_an_upload_and_is_not_probed_early(lab: Lab,
         upload = thread.submit(socket.create_connection, (web.address, 80), 60).result()
     with upload, lab.stranger.traffic(web.address, "files/", rate=5) as responses, ThreadPoolExecutor() as threads:
         upload.sendall(b"POST / HTTP/1.1\r\nHost: files\r\nContent-Length: 2\r\n\r\n")
-        deploy = threads.submit(web.attempt, f"cd files; VERSION=2 rosterctl deploy --watch 0 2>{output}")
+        deploy = threads.submit(web.attempt, f"cd files; VERSION=2 rosterctl deploy --yes --watch 0 2>{output}")
         until(lambda: "1 write in progress" in output.read_text(), "the wait for the upload", details=output.read_text)
         upload.sendall(b"ok")
         assert upload.recv(100).split()[1] == b"200"
