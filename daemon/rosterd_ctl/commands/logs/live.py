@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 
 from rosterd_ctl.commands.logs.choice import Choice
 from rosterd_ctl.commands.logs.lines import Line, parse_lines
-from rosterd_ctl.console import print_message, printable
+from rosterd_ctl.console import printable
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import open_process
 from rosterd_ctl.remote.hosts import Host
@@ -23,11 +23,12 @@ class LiveLog:
         self._source = f"{container.name}@{host.name}"
         self._read_until = ""
         self._has_failed = False
+        self.warning = ""
         self._follower: threading.Thread | None = None
         self._write_error: Exception | None = None
 
     def last_lines(self) -> list[Line]:
-        """Return the chosen lines so far, and warn if Docker has not delivered them all."""
+        """Return the chosen lines so far. If Docker has not delivered them all, this sets `warning`."""
         if self._choice.tail == 0:
             list(self._lines("--tail=1"))  # to learn where the new lines begin, by the host's clock
             return []
@@ -35,7 +36,7 @@ class LiveLog:
         if self._has_failed:
             reason = next((line.text for line in reversed(lines) if line.text), "docker logs has failed")
             gap = f"lacks its lines after {self._read_until}" if self._read_until else "cannot be read"
-            print_message(f"warning: the log of {self._source} {gap}: {printable(reason)}")
+            self.warning = f"the log of {self._source} {gap}: {printable(reason)}"
         return lines
 
     def follow(self, show: Callable[[Line], None], *, is_running: bool) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import threading
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -70,12 +71,23 @@ def show_logs(session: Session, choice: Choice, *, follow: bool, timestamps: boo
 
 def _last_lines(logs: Collection[LiveLog]) -> list[Line]:
     """Read the hosts at once, but the logs of one host in turn, since each may take one of sshd's few sessions."""
+    is_over = threading.Event()
 
     def read(host: Host) -> list[Line]:
-        return list(chain.from_iterable(log.last_lines() for log in logs if log.host is host))
+        lines = []
+        for log in logs:
+            if log.host is host and not is_over.is_set():
+                lines += log.last_lines()
+        return lines
 
-    hosts = dict.fromkeys(log.host for log in logs)
-    return list(chain.from_iterable(in_parallel(read, hosts)))
+    try:
+        of_hosts = in_parallel(read, dict.fromkeys(log.host for log in logs))
+    finally:
+        is_over.set()  # after Ctrl-C, the threads begin no further log
+    for log in logs:
+        if log.warning:
+            print_message(f"warning: {log.warning}")
+    return list(chain.from_iterable(of_hosts))
 
 
 def find_logs(hosts: Sequence[Host], targets: Targets, choice: Choice) -> Found:
