@@ -5,13 +5,18 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-from collections.abc import Sequence
+import termios
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any, Final
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import run
 from rosterd_ctl.remote import ssh
+
+_TERMINAL: Final = Path("/dev/tty")
+_Modes = list[Any]
 
 
 class Logins:
@@ -32,9 +37,11 @@ class Logins:
         asked for a further password after a failure.
         """
         urls = list(dict.fromkeys(urls))
-        rounds = [[url] for url in urls] if _has_terminal() else [urls]
+        modes = _terminal_modes()
+        rounds = [[url] for url in urls] if modes else [urls]
         for together in rounds:
-            self._open_at_once([url for url in together if url not in self._results])
+            with self._restoring_if_interrupted(modes):
+                self._open_at_once([url for url in together if url not in self._results])
             if needs_all and any(isinstance(self._results[url], Refused) for url in together):
                 return
 
@@ -45,6 +52,15 @@ class Logins:
         if isinstance(result, Refused):
             raise result
         return result
+
+    @contextlib.contextmanager
+    def _restoring_if_interrupted(self, modes: _Modes | None) -> Iterator[None]:
+        """If the block fails, restore the terminal once its logins have ended. A prompt has turned the echo off."""
+        restoring = self._stack.enter_context(contextlib.ExitStack())
+        if modes:
+            restoring.callback(_restore_terminal, modes)
+        yield
+        restoring.pop_all()
 
     def _open_at_once(self, urls: Sequence[str]) -> None:
         environs: dict[str, dict[str, str]] = {}
@@ -74,13 +90,17 @@ class Logins:
             pool.shutdown(wait=False)
 
 
-def _has_terminal() -> bool:
-    """Return whether ssh can prompt. It uses the controlling terminal, also if our input is a file or a pipe."""
-    try:
-        os.close(os.open("/dev/tty", os.O_RDWR))
-    except OSError:
-        return False
-    return True
+def _terminal_modes() -> _Modes | None:
+    """Return None if ssh cannot prompt. It uses the controlling terminal, also if our input is a file or a pipe."""
+    with contextlib.suppress(OSError, termios.error), _TERMINAL.open("rb", buffering=0) as terminal:
+        return termios.tcgetattr(terminal)
+    return None
+
+
+def _restore_terminal(modes: _Modes) -> None:
+    with contextlib.suppress(OSError, termios.error), _TERMINAL.open("rb", buffering=0) as terminal:
+        if os.tcgetpgrp(terminal.fileno()) == os.getpgrp():  # a job in the background would be stopped
+            termios.tcsetattr(terminal, termios.TCSANOW, modes)
 
 
 def _environ_for(url: str) -> dict[str, str]:

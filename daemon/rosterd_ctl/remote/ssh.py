@@ -34,8 +34,6 @@ _AS_MASTER: Final = ("-f", "-N", "-oControlMaster=yes", "-oControlPersist=10")
 _AS_RELAY: Final = ("-oControlMaster=no", "-oBatchMode=yes", "-oClearAllForwardings=yes")
 """If sshd refuses the master a further session, `ssh` logs in by itself, as it always does for `docker -H`."""
 _SSH_HAS_FAILED: Final = 255
-_LEAVE_PROMPT_S: Final = 0.25
-"""After Ctrl-C at a prompt, `ssh` gets this time to turn the terminal's echo on again."""
 
 _IF_LOST: Final = (
     "Check that host. If it is lost, take it out of x-rosterd: of hosts, balancers and addresses. "
@@ -107,8 +105,6 @@ class Login:
     def _log_out(self) -> None:
         """End an `ssh` that is still logging in, and the master. That has its control socket before it forks."""
         self._has_warned = True  # the relays end with the master
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            self._process.wait(_LEAVE_PROMPT_S)
         self._process.kill()
         self._process.wait()
         if self._control.exists():

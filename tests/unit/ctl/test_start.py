@@ -28,6 +28,7 @@ echo '{"name": "shop", "x-rosterd": {"hosts": ["ssh://web1", "ssh://web2"]}, "se
 # A login lasts until the test lets it fail.
 SSH = """#!/bin/sh
 for host; do :; done
+[ -e prompt ] && stty -echo </dev/tty
 echo "$$ $2" >>"$host.login"
 for _ in $(seq 3000); do [ -e refuse ] || sleep 0.02; done
 echo "refused by $host" >&2
@@ -55,12 +56,19 @@ def test_login_needs_none_of_the_slow_libraries_but_yaml():
 
 
 @pytest.fixture
-def start(tmp_path):
+def terminal():
+    outer, inner = os.openpty()
+    yield inner
+    os.close(outer)
+    os.close(inner)
+
+
+@pytest.fixture
+def start(tmp_path, terminal):
     """Return a function that starts rosterctl in a session of its own, with or without a controlling terminal."""
     for name, text in (("docker", DOCKER), ("ssh", SSH), ("compose.yaml", "name: shop\n")):
         (tmp_path / name).write_text(text)
         (tmp_path / name).chmod(0o755)
-    master, terminal = os.openpty()
     started = []
 
     def start(words, *, has_terminal=False):
@@ -84,8 +92,6 @@ def start(tmp_path):
         process.kill()
         process.wait()
         process.stdout.close()
-    os.close(master)
-    os.close(terminal)
 
 
 def logins(folder):
