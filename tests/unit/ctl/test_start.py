@@ -99,13 +99,23 @@ def logins(folder):
     return {file.stem: file.read_text().split() for file in folder.glob("*.login") if file.stat().st_size}
 
 
-def test_logins_run_at_once_and_end_with_an_interrupted_command(start, tmp_path):
-    process = start("--verbose ps")
+def interrupt_logins(process, folder, count):
     started = (line for line in process.stdout if "event=ssh.started" in line)
-    assert len(list(islice(started, 2))) == 2
-    until(lambda: len(logins(tmp_path)) == 2, "both logins", WITHIN_S)
+    assert len(list(islice(started, count))) == count
+    until(lambda: len(logins(folder)) == count, "the logins", WITHIN_S)
     process.send_signal(signal.SIGTERM)
     assert "Traceback" not in process.communicate(timeout=WITHIN_S)[0]
+
+
+def test_at_a_terminal_logins_take_turns_and_an_interrupted_prompt_leaves_the_echo_on(start, tmp_path, terminal):
+    (tmp_path / "prompt").touch()
+    interrupt_logins(start("--verbose ps", has_terminal=True), tmp_path, 1)
+    assert list(logins(tmp_path)) == ["web1"]
+    assert termios.tcgetattr(terminal)[3] & termios.ECHO
+
+
+def test_logins_run_at_once_and_end_with_an_interrupted_command(start, tmp_path):
+    interrupt_logins(start("--verbose ps"), tmp_path, 2)
     for pid, control in logins(tmp_path).values():
         assert not psutil.pid_exists(int(pid))
         assert not Path(control).parent.exists()
