@@ -214,7 +214,9 @@ class _Balancers:
         balancers, tried = _rehearsers(subject, standings), self.tried.setdefault(subject, {})
         if not paths or not balancers:
             return {}
-        for path in (each for each in paths if each not in tried):
+        for path in paths:
+            if path in tried and not (deploy.is_in_place and tried[path].may_be_early):
+                continue
             payload = deploy_query.try_payload(deploy.switch.id, path)
             responses = await self.cluster.ask(deploy_query.TRY, payload, balancers)
             answers = (responses.get(balancer.name, b"") for balancer in balancers)

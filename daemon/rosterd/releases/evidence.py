@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Container, Mapping
+from copy import deepcopy
 from dataclasses import dataclass, field
 from enum import IntEnum, auto
 from typing import Final, NamedTuple
@@ -242,6 +243,13 @@ class Evidence:
             event = event_in(key)
             if isinstance(event, Answered) and event.server in old:
                 self._record(event.route).old.add(event, number)
+
+    def note_earlier_deploy(self, earlier: Evidence) -> None:
+        """Take the version that has just passed for the old one. Where it is like the one before, that tells more."""
+        for route, record in earlier.routes.items():
+            is_as_before = not record.new.total or record.new.works == record.old.works
+            tells_more = is_as_before and record.old.total > record.new.total
+            self._record(route).old = deepcopy(record.old if tells_more else record.new)
 
     def note_stranger(self, path: str, status: int, target: str) -> None:
         """Add what the old version has given the balancer itself, which has no login."""

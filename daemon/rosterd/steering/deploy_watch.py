@@ -353,6 +353,11 @@ class DeployWatch:
             evidence.note_old(NOTHING, _of_service(table, service), old)
         return evidence
 
+    def take_measure_from(self, deploy: DeployWatch) -> None:
+        """Compare with what a site's own deploy has seen, since its new servers have no history yet."""
+        for service in self.evidence.keys() & deploy.evidence.keys():
+            self.evidence[service].note_earlier_deploy(deploy.evidence[service])
+
     def update_history(self, history: History) -> None:
         """Drop the counts that a kept change in place has outdated. Its servers stay, and with them their history."""
         for service, evidence in self.evidence.items():

@@ -176,6 +176,7 @@ class Deploys:
                 is_own_deploy = not other.switch.is_in_place and not other.services.isdisjoint(watch.services)
                 if is_own_deploy and other.switch.has_passed and not other.is_relieved:
                     other.is_relieved = other.is_fallback_over = True
+                    watch.take_measure_from(other)
                     self._wake()
         if watch.switch.phase is Phase.KEPT and before.phase is not Phase.KEPT:
             watch.update_history(self._history)

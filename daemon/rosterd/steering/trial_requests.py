@@ -42,6 +42,8 @@ STRANGER_WITHIN_S: Final = 2.0
 HISTORY_POLLS: Final = 20
 HISTORY_POLL_S: Final = 0.05
 QUICK_S: Final = 0.2
+RETRY_AFTER_S: Final = 0.5
+"""Between two rehearsals of a front that has not found its new upstream yet."""
 MAX_KEPT: Final = 100
 
 
@@ -100,7 +102,10 @@ class TrialRequests:
             rehearse = self._ask_once
         else:
             rehearse = self._rehearse
-        return _worst(await asyncio.gather(*(rehearse(watch, service, page) for service, page in pages)))
+        tried = _worst(await asyncio.gather(*(rehearse(watch, service, page) for service, page in pages)))
+        if watch.switch.is_in_place and tried.may_be_early:
+            await asyncio.sleep(RETRY_AFTER_S)
+        return tried
 
     def _servers(self, watch: DeployWatch, service: ServiceSettings, side: Side) -> Iterator[Server]:
         if side is Side.OLD and watch.switch.holds_requests:  # it is stopped, whatever its last check has said

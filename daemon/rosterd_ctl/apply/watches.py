@@ -20,7 +20,7 @@ from rosterd_ctl.errors import CtlError
 from rosterd_ctl.planning.plan import Action, Plan, Step
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.running import Container
-from rosterd_ctl.remote.sockets import Listening, read_listening
+from rosterd_ctl.remote.sockets import Listening, read_listening_on
 
 
 class SiteWatch:
@@ -183,7 +183,7 @@ class Watches:
         context = self._trial.context
         for host in context.hosts:
             for container_id in running_ids(host, context.project, worker):
-                listening = read_listening(host.engine, container_id)
+                listening = read_listening_on(host, container_id)
                 if listening is not Listening.NOWHERE:
                     return listening
         return Listening.NOWHERE

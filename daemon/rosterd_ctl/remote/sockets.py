@@ -7,8 +7,10 @@ from enum import Enum, auto
 from typing import Final
 
 from docker.errors import APIError
+from docker.types import LogConfig
 
-from rosterd_ctl.remote.engine import Engine
+from rosterd_ctl.remote.engine import Engine, ignore_failure
+from rosterd_ctl.remote.hosts import Host
 
 READ_TABLES: Final = ("cat", "/proc/net/tcp", "/proc/net/tcp6", "/proc/net/unix")
 _TCP_LISTENS, _UNIX_LISTENS = "0A", "00010000"
@@ -25,7 +27,7 @@ class Listening(Enum):
     """Only on a Unix socket, or on the loopback address."""
     ON_NETWORK = auto()
     UNKNOWN = auto()
-    """The image has no `cat` to tell."""
+    """Its sockets cannot be read, as in an image without `cat`."""
 
 
 def listens(engine: Engine, container: str) -> bool | None:
@@ -40,6 +42,26 @@ def read_listening(engine: Engine, container: str) -> Listening:
     except APIError:  # it does not run
         return Listening.NOWHERE
     return parse_listening(tables)
+
+
+def read_listening_on(host: Host, container: str) -> Listening:
+    """Also tell for an image without `cat`, by a helper in its network. That takes too long for a pause."""
+    listening = read_listening(host.engine, container)
+    if listening is not Listening.UNKNOWN:
+        return listening
+    api = host.engine.api
+    config = api.create_host_config(
+        network_mode=f"container:{container}", cap_drop=["ALL"], log_config=LogConfig(type="json-file")
+    )
+    with ignore_failure("the container may have ended", APIError):
+        helper = api.create_container(host.image, entrypoint=list(READ_TABLES), host_config=config)["Id"]
+        try:
+            api.start(helper)
+            api.wait(helper, timeout=api.timeout)
+            return parse_listening(api.logs(helper).decode(errors="replace"))
+        finally:
+            api.remove_container(helper, v=True, force=True)
+    return Listening.UNKNOWN
 
 
 def parse_listening(tables: str) -> Listening:

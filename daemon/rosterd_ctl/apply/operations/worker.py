@@ -12,7 +12,7 @@ from rosterd_ctl.console import print_message, waiting
 from rosterd_ctl.planning.plan import Action, Step
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import Container
-from rosterd_ctl.remote.sockets import Listening, read_listening
+from rosterd_ctl.remote.sockets import Listening, read_listening_on
 from rosterd_ctl.waiting import wait_until
 
 
@@ -99,10 +99,7 @@ class Worker(Operation):
 
     def _accepts_connections(self, host: Host, container: Container) -> bool:
         """A supervisor has its own socket long before the app has its port."""
-        listening = read_listening(host.engine, container.id)
-        if listening is Listening.LOCALLY:
-            return self.listening is Listening.LOCALLY
-        return listening is not Listening.NOWHERE
+        return read_listening_on(host, container.id) in (Listening.ON_NETWORK, self.listening)
 
     def await_ready(self, services: Collection[str]) -> None:
         """Also wait for the end of a job among these services. It may be a migration that the file does not declare."""
