@@ -99,6 +99,8 @@ class Rollout:
     def _apply(self, operation: Operation) -> None:
         if operation.follows_sites:
             self._await_sites()
+            if not self._watches.sites_of(operation.step):  # its stop may take minutes, and would delay their undo
+                self._await_watches()
         for earlier in list(self._operations):
             with self._giving_up_if_optional(earlier):
                 earlier.await_ready(operation.step.needs)

@@ -142,7 +142,7 @@ class Watches:
 
     def prepare(self, worker: Worker, replaced_sites: Sequence[Site]) -> None:
         """Have each site that uses a worker rehearsed while its old version runs. Raises SiteFailed."""
-        watches = [self._watch_of(site, replaced_sites) for site in self._sites_of(worker.step)]
+        watches = [self._watch_of(site, replaced_sites) for site in self.sites_of(worker.step)]
         for watch in watches:
             watch.workers.append(worker)
         self._trial.wait_for(lambda: all(watch.has_measured or not watch.switch.is_alive() for watch in watches))
@@ -162,14 +162,14 @@ class Watches:
 
     def _watch_of(self, site: str, replaced_sites: Sequence[Site]) -> SiteWatch:
         if site not in self._watches:
-            awaited = [name for name, step in self._pending.items() if name == site or site in self._sites_of(step)]
+            awaited = [name for name, step in self._pending.items() if name == site or site in self.sites_of(step)]
             replacement = next((each for each in replaced_sites if each.name == site), None)
             watch = SiteWatch(self._trial, site, awaited, replacement)
             watch.switch.start()
             self._watches[site] = watch
         return self._watches[site]
 
-    def _sites_of(self, step: Step) -> list[str]:
+    def sites_of(self, step: Step) -> list[str]:
         """Return the sites that are judged for a step. Ask before it is applied, since it looks at the old version."""
         worker = step.service
         replaces_worker = worker.kind is Kind.WORKER and step.action is Action.REPLACE
@@ -192,8 +192,10 @@ class Watches:
 
     @property
     def have_verdict(self) -> bool:
-        watches = self._judging
-        return any(watch.is_lost for watch in watches) or all(watch.switch.has_passed for watch in watches)
+        """True if a watch has failed, or all have passed that await no further step."""
+        if any(watch.is_lost for watch in self._judging):
+            return True
+        return all(watch.switch.has_passed for watch in self._judging if not watch.awaited)
 
     def ask_again(self) -> None:
         for watch in self._judging:

@@ -80,6 +80,7 @@ def test_a_bad_app_is_undone_with_its_log(world, front, fault):
     world.build(api=fault)
     output = ends(world, world.deploy(), "is undone", "front1", "app1", "app1")
     assert output.count("log lines of shop-api-2") == 1
+    assert "queue: stop" not in output
 
 
 def test_an_app_that_is_replaced_before_its_site_is_judged_after_it(world):
