@@ -45,7 +45,8 @@ def test_only_what_a_new_worker_breaks_counts(cluster):
         assert ask(balancer, "GET /cart").status == 200
 
     for _ in range(2):  # the errors of the first attempt are not the old version's
-        with visitors(balancers, ["GET /", "GET /", "GET /cart"], rate=10):
+        # Spread over both balancers, the errors could add up to a verdict that needs no history of the route.
+        with visitors(balancers[1:], ["GET /", "GET /", "GET /cart"], rate=10):
             answer, messages = replace_worker(balancers, site, {"GET /cart": 500})
         assert (answer.exit_code, answer.aftermath.old_failure) == (1, ""), messages
         assert "GET /cart got 500" in answer.aftermath.new_failure

@@ -13,9 +13,11 @@ from rosterd_ctl.commands.down.sites import CLAIMS
 from rosterd_ctl.remote.engine import Engine
 from rosterd_ctl.remote.hosts import AGENT
 from rosterd_ctl.remote.snapshots import LISTING_PROGRAM
+from rosterd_ctl.remote.sockets import READ_TABLES
 from rosterd_node.lock import warden
 from rosterd_node.lock.snapshots import Store
 from tests.simulation.releases.docker import Docker
+from tests.simulation.releases.helpers import NO_LISTENER
 from tests.simulation.releases.scheduler import Process, Queue
 
 REGISTRAR = "rosterd-registrar:latest"
@@ -191,9 +193,8 @@ class FakeEngine(Engine):
             case ["rosterd", "maint", "--reason=rosterctl down", "--force", *nodes]:
                 self.api.machine.balancer.drain(nodes)
                 return 0, "", ""
-            case ["cat", "/proc/net/tcp", *_] if tuple(command) not in self.api.machine.programs:
-                return 0, "sl local_address rem_address st\n", ""  # nothing listens
-        return self.api.machine.programs[tuple(command)](container)
+        programs = {READ_TABLES: lambda _: (0, NO_LISTENER, ""), **self.api.machine.programs}
+        return programs[tuple(command)](container)
 
     def converse(self, _container, _command):
         pipe, machine = Pipe(self.api), self.api.machine

@@ -6,7 +6,10 @@ import json
 import subprocess
 
 from rosterd_ctl.remote.running import ROOT
+from rosterd_ctl.remote.sockets import READ_TABLES
 from rosterd_node.lock import copier
+
+NO_LISTENER = "sl local_address rem_address st\n"
 
 
 def run_helper(docker, container):
@@ -19,6 +22,8 @@ def run_helper(docker, container):
             _real_path(docker, source).mkdir(parents=True)
     if copier.MODULE in container.entrypoint:
         return _copy(docker, json.loads(container.entrypoint[-1]), sources[0])
+    if container.entrypoint == READ_TABLES:
+        return 0, NO_LISTENER
     return _run_on_projects(docker, container.entrypoint)
 
 
