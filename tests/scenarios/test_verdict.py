@@ -92,12 +92,12 @@ def test_users_may_be_sent_to_the_login_but_not_to_an_installer(cluster):
     run.until("gets all requests")
     browse()
     assert run.finish() == 1, run.messages
-    assert "3 of 3 pages of clients with a login lead to /create" in run.messages
+    assert "3 pages of clients with a login lead to /create" in run.messages
 
     run = Run(site, "2", {"GET /(bills|stats|history).*": "/login?next=y"}, ["--watch=8"]).until("gets all requests")
     assert browse() == {302}
     assert run.finish() == 0, run.messages
-    assert "warning: 3 of 3 pages of clients with a login lead to /login" in run.messages
+    assert "warning: 3 pages of clients with a login lead to /login" in run.messages
 
 
 def test_watch_begins_again_when_a_restart_has_erased_its_evidence(cluster):

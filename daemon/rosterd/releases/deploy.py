@@ -1012,7 +1012,10 @@ def _tell_cost(deploy: Deploy, facts: Facts, pause: Pause) -> Decision:
 
 def _counts(deploy: Deploy, facts: Facts) -> tuple[str, ...]:
     """With a pause they are told at the end, since an undo adds to them."""
-    return () if deploy.pause else (deploy_words.visitors_got(facts.verdict),)
+    if deploy.pause:
+        return ()
+    counts = deploy_words.visitors_got(facts.verdict)
+    return (f"{counts}; those during the replacement are not counted" if deploy.is_in_place else counts,)
 
 
 def _after_removal(deploy: Deploy, facts: Facts) -> Decision:

@@ -11,7 +11,6 @@ client without a cookie or a password.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator, Mapping
 from heapq import nlargest
 from typing import Final
@@ -36,18 +35,20 @@ def pages_to_ask(routes: Mapping[Route, Record]) -> list[str]:
 
 
 def judge_redirects(routes: Mapping[Route, Record], switch: Switch) -> Iterator[Notes]:
-    """Yield a finding if most of the pages that users have asked for since the switch lead to one place."""
+    """Yield a finding if most of the pages that users have asked for since the switch lead to one new place."""
     asked = {route: record for route, record in _users_pages(routes).items() if record.new.to_users.total}
-    target, redirected = _commonest_target(asked)
-    pages = [route for route in asked if route.path != target]
-    if not redirected or len(redirected) < MOST * len(pages):
+    target, redirected = _commonest_new_target(asked)
+    most = MOST * len([route for route in asked if route.path != target])
+    lost = [route for route in redirected if not asked[route].new.to_users.delivered]
+    # A user whose session has expired is redirected once, logs in, and gets that page.
+    is_one_session = len(redirected) < MIN_PAGES and not lost
+    if is_one_session or len(redirected) < most:
         return
-    finding = (
-        f"{len(redirected)} of {len(pages)} pages of clients with a login lead to {target}, such as {redirected[0]}"
-    )
-    unwanted = [route for route in redirected if not switch.allows(route.path, _REDIRECT)]
-    is_most_of_site = len(unwanted) >= max(MIN_PAGES, MOST * len(pages))
-    if is_most_of_site and _is_own_path(target) and _has_login_elsewhere(routes, target):
+    finding = f"{len(redirected)} pages of clients with a login lead to {target}, such as {redirected[0]}"
+    if len(redirected) == 1:
+        finding = f"{redirected[0]} leads clients with a login to {target}"
+    unwanted = [route for route in lost if not switch.allows(route.path, _REDIRECT)]
+    if len(unwanted) >= max(MIN_PAGES, most) and _is_own_path(target) and _has_login_elsewhere(routes, target):
         yield Notes(worse=Worse(f"{finding}; is its database empty?", remedy="--closes /"))
     else:
         yield Notes(redirected=finding)
@@ -63,14 +64,15 @@ def _users_pages(routes: Mapping[Route, Record]) -> dict[Route, Record]:
     return pages
 
 
-def _commonest_target(pages: Mapping[Route, Record]) -> tuple[str, list[Route]]:
-    """Return the place to which the most pages lead, and those pages. The new version has delivered none of them."""
-    undelivered = {route: record.new.to_users for route, record in pages.items() if not record.new.to_users.delivered}
-    targets = Counter(target for responses in undelivered.values() for target in responses.targets)
-    if not targets:
-        return "", []
-    [(target, _)] = targets.most_common(1)
-    return target, [route for route, responses in undelivered.items() if target in responses.targets]
+def _commonest_new_target(pages: Mapping[Route, Record]) -> tuple[str, list[Route]]:
+    """Return the place to which the most pages lead users, and those pages. What both versions do is left out."""
+    routes_by_target: dict[str, list[Route]] = {}
+    for route, record in pages.items():
+        new, old = record.new.to_users, record.old.to_users
+        for target in new.targets:
+            if target not in old.targets or not new.delivered:
+                routes_by_target.setdefault(target, []).append(route)
+    return max(routes_by_target.items(), key=lambda item: len(item[1]), default=("", []))
 
 
 def _is_own_path(target: str) -> bool:

@@ -62,5 +62,5 @@ def _describe(service: Service, mount: Mount, changed: list[str]) -> str:
     files = changed[0] if len(changed) == 1 else f"{changed[0]} and {len(changed) - 1} more"
     return (
         f"{service.name}: the volume {mount.source} hides changed files of the image in {mount.target} ({files}). "
-        "Docker fills a volume only once: unless the container copies them there at its start, the old ones stay"
+        "Docker fills a volume only once, so the old ones stay. Let the container copy them there at its start"
     )

@@ -365,7 +365,7 @@ class Planner:
         prerequisites: list[Service] = []
         for service in due:
             prerequisites += self._prerequisites(service)
-        data = [service for service in due if service.kind is Kind.DATA]
+        data = sorted((service for service in due if service.kind is Kind.DATA), key=self._uses_data)
         migrations = [service for service in (*prerequisites, *due) if service.kind is Kind.MIGRATION]
         init_jobs = [service for service in due if self._is_init_job(service)]
 
@@ -374,6 +374,10 @@ class Planner:
         for service in (*data, *migrations, *init_jobs, *due):
             steps += self._steps_up_to(service, due, visited)
         return steps
+
+    def _uses_data(self, service: Service) -> bool:
+        """Return whether a service needs a data service. An app that counts as data starts after its database."""
+        return any(service.uses(other.name) for other in self._project.services_of_kind(Kind.DATA) if other != service)
 
     def _steps_up_to(
         self, service: Service, due: Sequence[Service], visited: set[str], waiting: Collection[str] = ()

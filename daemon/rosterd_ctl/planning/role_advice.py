@@ -122,9 +122,9 @@ def _line_to_paste(project: Project) -> str:
     stores = [name for name, service in project.services.items() if guesses.may_be_store(project, service)]
     advice = f"add `data: [{', '.join(data)}]` to x-rosterd"
     if listed := [name for name in doubtful if name in data]:
-        advice += f". Leave out what is a part of your app: check {', '.join(listed)}"
+        advice += f". Keep {', '.join(listed)} there only if it is no part of your app"
     if left_out := [name for name in (*doubtful, *stores) if name not in data]:
-        advice += f". Add what must never get an older image: check {', '.join(left_out)}"
+        advice += f". Do not add {', '.join(left_out)}, unless an older image would harm its data"
     return advice
 
 
@@ -159,8 +159,9 @@ def _runs_on_each_host(service: Service) -> str:
 def _service_notes(definitions: Definitions, service: Service, history: History) -> Iterator[str]:
     """Yield the notes on a service that gets new containers."""
     project, name = definitions.project, service.name
+    is_replaced = any(host.running(name) for host in definitions.placement.hosts[name])
     if service.kind is Kind.DATA and has_route(service.labels):
-        if any(host.running(name) for host in definitions.placement.hosts[name]):
+        if is_replaced:
             yield f"{name}: its requests fail while it is replaced, since it is data"
     elif _is_job(service, history):
         sites = project.services_of_kind(Kind.SITE)
@@ -170,10 +171,8 @@ def _service_notes(definitions: Definitions, service: Service, history: History)
                 "so that a rollback does not run it again"
             )
     elif service.kind is Kind.WORKER and (fronts := guesses.possible_fronts(project, service)):
-        yield (
-            f"{name}: if it is the app behind {fronts[0]}, requests fail while it is replaced. "
-            "To have them held, set its x-rosterd.kind: app"
-        )
+        effect = "requests fail while it is replaced" if is_replaced else "its later releases will fail requests"
+        yield f"{name}: if it is the app behind {fronts[0]}, {effect}. To have them held, set its x-rosterd.kind: app"
 
 
 def _is_job(service: Service, history: History) -> bool:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from rosterd_ctl.errors import Refused
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning.roles import project_to_restore
 from rosterd_ctl.project.model import Kind, Project
 from rosterd_ctl.remote.running import HostState
@@ -108,7 +109,24 @@ def _previous_version(history: History) -> int:
     for release in reversed(history.live_releases):
         if release.project and history.current and changed_migrations(history.current, release.project):
             return release.number
-    raise Refused("there is no earlier release to return to: check out the earlier source, and deploy it")
+    refusal = "there is no earlier release to return to: check out the earlier source, and deploy it"
+    if data := _changed_data(history):
+        refusal += (
+            f". A rollback gives no older image to what has run as data, as {', '.join(data)} has. "
+            f"If that is safe, name it: {rosterctl('deploy', *data)}"
+        )
+    raise Refused(refusal)
+
+
+def _changed_data(history: History) -> list[str]:
+    """Return the services that an earlier release had as data in another version."""
+    changed = set()
+    for release in history.live_releases:
+        for name, earlier in release.services.items():
+            current = history.services.get(name)
+            if earlier.kind is Kind.DATA and current and current.version != earlier.version:
+                changed.add(name)
+    return sorted(changed)
 
 
 # --- migrations --------------------------------------------------------------------------------------------------

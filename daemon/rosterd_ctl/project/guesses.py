@@ -341,7 +341,7 @@ def doubts(project: Project) -> Iterator[tuple[str, str]]:
             remedy = f"If it is the app behind {min(sites)}, and may be rolled back, set its x-rosterd.kind: app"
         elif not _database_ports(service):
             reason = f"it writes {_private_folder(service, [])}"
-            remedy = "If it is no database, and may be rolled back, set its x-rosterd.kind: worker"
+            remedy = "If it is no database, and may be rolled back, write an x-rosterd.data without it"
         else:
             continue
         if service.writes_only_configuration:

@@ -145,3 +145,18 @@ def test_site_with_data_is_told_of_its_unused_host_and_of_snapshots(world):
     world.services["web"]["volumes"] = [volume("media", "/media")]
     assert is_noted(world, "web2", "/media")
     assert is_noted(world, "snapshot")
+
+
+def test_app_that_counts_as_data_starts_after_its_database_without_depends_on(world):
+    world.images["api"] = replace(world.images["app"], name="api", fingerprint="api")
+    api = {"image": "api", "volumes": [volume("media", "/media")], "environment": {"URL": "postgres://db/shop"}}
+    world.services = {"api": api, **world.services}
+    assert world.steps()[:2] == ["db web1", "api web1"]
+
+
+def test_rollback_says_that_only_data_has_changed(world):
+    world.deploy()
+    world.rebuild("postgres")
+    world.deploy("db")
+    with pytest.raises(Refused, match="rosterctl deploy db"):
+        rollback_target(world.history, None)

@@ -78,10 +78,13 @@ def test_verdict_on_redirects(case):
     assert outcome(new, **options) == expected
 
 
-def test_page_that_one_user_still_gets_is_not_lost():
-    evidence = evidence_of(PAGES, TO_LOGIN)
-    evidence.note_new(NOTHING, counts(NEW, USER, EMPTY) | counts(NEW, USER, all_lead_to(200)), {NEW}, 1)
-    assert not judge(evidence, Switch("", "", "", ""), 1).why_worse
+@pytest.mark.parametrize(("redirected", "is_warned"), [(PAGES, True), (PAGES[:1], False)])
+def test_users_who_get_their_pages_again_cause_at_most_a_warning(redirected, is_warned):
+    evidence = evidence_of(redirected, TO_LOGIN)
+    for response in ("/create", 200):
+        evidence.note_new(NOTHING, counts(NEW, USER, all_lead_to(response, redirected)), {NEW}, 1)
+    verdict = judge(evidence, Switch("", "", "", ""), 1)
+    assert (verdict.why_worse, bool(verdict.notes.redirected)) == ("", is_warned)
 
 
 def test_balancer_asks_only_for_unknown_pages_that_have_an_address():
