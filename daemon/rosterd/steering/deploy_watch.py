@@ -183,7 +183,8 @@ class DeployWatch:
         self._settings = {each.name: each for each in scene.services if each.name in self.services}
         members = {name: list(members_in(scene, each)) for name, each in self._settings.items()}
         self.seats = {name: [self._seat(scene, name, each) for each in found] for name, found in members.items()}
-        phase, parts = self.switch.phase, []
+        phase = self.switch.phase
+        parts: list[Steering] = []
         for name, service in self._settings.items():
             if not self.switch.is_in_place:
                 parts += self._move_requests(name, service)

@@ -230,7 +230,7 @@ class Watches:
     @property
     def old_failures(self) -> dict[str, str]:
         """For each worker whose undo has not helped a site, why."""
-        failures = {}
+        failures: dict[str, str] = {}
         for watch in self._judging:
             crashed = [worker for worker in watch.workers if worker.old_failure]
             if failure := watch.old_failure:

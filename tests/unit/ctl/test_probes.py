@@ -13,7 +13,7 @@ from rosterd_ctl.remote.running import Container, parse_healthcheck
 from rosterd_node.deploy_protocol import Judging
 from rosterd_node.registrar.containers import LIST_NOW
 from rosterd_node.registrar.engine import Engine
-from tests.unit.ctl.test_proxied_releases import IDLE, ON_PORT
+from tests.unit.ctl.socket_tables import IDLE, ON_PORT
 
 SECOND = 10**9
 

@@ -8,16 +8,9 @@ from rosterd_ctl.apply.proxies import RELOAD_NGINX
 from rosterd_ctl.remote.sockets import READ_TABLES, Listening, parse_listening
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.world import UPLOADS, Accident, World
+from tests.unit.ctl.socket_tables import IDLE, ON_PORT, ON_SOCKET
 
 SWITCHED = "the new version gets all requests"
-IDLE = """\
-  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
-   0: 0B00007F:A3C1 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 713342
-Num       RefCount Protocol Flags    Type St Inode Path
-000000007e36cac2: 00000003 00000000 00000000 0001 03 714326
-"""
-ON_PORT = "   1: 00000000:2328 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 713343"
-ON_SOCKET = "0000000023461554: 00000002 00000000 00010000 0001 01 715367 /run/php.sock"
 APP_START_S = 3
 
 

@@ -10,7 +10,7 @@ from rosterd_ctl.project.model import Image, Kind, Mount, Project, Service, Stor
 from rosterd_ctl.remote.sockets import READ_TABLES, Listening
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.world import UPLOADS, Accident, World
-from tests.unit.ctl.test_proxied_releases import IDLE, ON_PORT
+from tests.unit.ctl.socket_tables import IDLE, ON_PORT
 
 JUDGING = "front: judging it with the new version of api"
 START_S = 3
