@@ -56,14 +56,15 @@ def confirm(changes: Sequence[str], *, yes: bool, doubts: Sequence[str] = (), is
     """Return if the user agrees to these changes. `doubts` are a question only at a terminal. Raises Refused."""
     has_question = changes or (doubts and sys.stdin.isatty())
     needs_answer = has_question and not yes
-    if needs_answer or not is_printed:
+    is_prompted = needs_answer and sys.stdin.isatty()
+    if is_prompted or not is_printed:
         for doubt in doubts:
             print_message(f"warning: {doubt}")
         for change in changes:
             print_message(f"attention: {change}")
     if not needs_answer:
         return
-    if not sys.stdin.isatty():
+    if not is_prompted:
         raise Refused("nothing was changed: to agree, run this in a terminal, or give --yes")
     if not click.confirm("Go on?", err=True):
         raise Refused("nothing was changed")

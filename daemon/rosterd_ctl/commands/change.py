@@ -23,7 +23,7 @@ class Question:
     needs_project_name: bool = False
     """The change deletes data for good, so a plain yes is not enough."""
     is_printed: bool = False
-    """A plan has begun with it, so it is repeated only if it has to be asked."""
+    """A plan has begun with it, so it is repeated only before a prompt."""
 
 
 class Change(ABC):

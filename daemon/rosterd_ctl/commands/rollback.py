@@ -6,7 +6,7 @@ from rosterd_ctl.commands.releaser import release_version
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message
 from rosterd_ctl.planning.plan import Request
-from rosterd_ctl.planning.rollback import is_done_by_recovery, rollback_target
+from rosterd_ctl.planning.rollback import Case, is_done_by_recovery, rollback_target
 
 
 def roll_back(session: Session, requested: int | None, *, allows_new_data: bool) -> None:
@@ -18,6 +18,8 @@ def roll_back(session: Session, requested: int | None, *, allows_new_data: bool)
     target = rollback_target(seen.history, requested, recovered=session.recovered, hosts=seen.states)
     release = target.release
     print_message(f"returning to release {release.number}, of {release.time} by {release.person}")
+    if target.case is Case.PREVIOUS_VERSION and release not in seen.history.live_releases[-2:]:
+        print_message("note: the releases since have the same sites and workers as the one that runs")
     targets = session.chosen.targets
     request = Request(target.project, targets.hosts, is_rollback=True, runs_migrations=False, listed_data=targets.data)
     release_version(session, request, release.commit, allows_new_data=allows_new_data, rollback_to=release.number)

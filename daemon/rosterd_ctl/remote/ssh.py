@@ -36,7 +36,8 @@ _AS_RELAY: Final = ("-oControlMaster=no", "-oBatchMode=yes", "-oClearAllForwardi
 _SSH_HAS_FAILED: Final = 255
 
 _IF_LOST: Final = (
-    "Check that host. If it is lost, take it out of x-rosterd: of hosts, balancers and addresses. "
+    "Check that host, and how its name is spelt. "
+    "If it is lost, take it out of x-rosterd: of hosts, balancers and addresses. "
     f"If it had the only balancer, {rosterctl('setup')} then offers one to another host"
 )
 # The connection to a jump host stays in the terminal's process group, and the undo after Ctrl-C needs it.

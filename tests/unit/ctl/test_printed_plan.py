@@ -115,3 +115,14 @@ def test_read_only_is_offered_where_it_ends_a_pause(world, target, is_offered):
     assert (":ro" in lines[row]) is is_offered
     world.services["web"]["volumes"][0]["read_only"] = True
     assert not numbers_of("stop first", release(world, is_dry_run=True))
+
+
+def test_rollback_says_why_it_skips_a_release(world):
+    release(world)
+    release(world)
+    assert "the releases since" not in world.roll_back(is_dry_run=True).output
+    world.build("db")
+    assert world.deploy("db").exit_code == 0
+    output = world.roll_back(is_dry_run=True).output
+    assert "returning to release 1" in output
+    assert "the releases since" in output

@@ -179,7 +179,7 @@ def _require_services(lives: Sequence[Life], targets: Targets, choice: Choice) -
             f"these hosts have no log of {missing} for release {choice.release}: it did not run in that release, "
             f"or its log is not kept. {rosterctl('history')} lists the releases"
         )
-    remedy = f"{rosterctl('ps')} lists the containers"
+    remedy = f"{rosterctl('ps')} lists the services and their containers"
     if not choice.looks_back:
         remedy += ", and --since includes the logs of removed ones"
     raise Refused(f"{missing} has no container on these hosts: {remedy}")
