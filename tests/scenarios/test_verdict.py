@@ -122,3 +122,13 @@ def test_release_may_close_writes_and_change_its_name(cluster):
         assert run.finish() == 0, run.messages
     balancer.until(lambda: ask(balancer, "GET /").status == 404, "the end of the old name")
     assert ask(balancer, "GET /", Host="new").version == "3"
+
+
+@pytest.mark.parametrize(("options", "reads"), [([], 2), (["--no-fallback"], 1)])
+def test_users_read_is_repeated_to_find_the_login_only_with_the_fallback(cluster, options, reads):
+    [balancer], site = cluster(replicas=1)
+    [old] = site.containers.values()
+    assert ask(balancer, "GET /export", Cookie="s=1").status == 200
+    run = Run(site, "2", options=["--watch=1", *options]).until("gets all requests")
+    assert old.server.seen().count("GET /export") == reads
+    assert run.finish() == 0, run.messages

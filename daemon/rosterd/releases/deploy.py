@@ -459,6 +459,8 @@ def _start(deploy: Deploy, facts: Facts) -> Decision:
     if not deploy.options.stops_first:
         return _start_new(deploy, facts)
     paths = _paths_of(deploy, engines.running[0]) if old else ()
+    if any(switch_in(container.fallback_label or "true") is False for container in engines.running):
+        deploy = replace(deploy, switch=replace(deploy.switch, falls_back=False))  # so no user's read is repeated
     return Decision(replace(deploy, paths=paths).at(DeployStep.TRY_OLD, facts.now))
 
 
@@ -902,7 +904,8 @@ def _open_gap(deploy: Deploy, facts: Facts) -> Decision:
         can_judge = any(standing.is_in_place for standing in facts.standings.values())
         return _end(deploy, facts, DONE, "not judged" + (", since it is down already" if can_judge else ""))
     paths = tuple(path for path in deploy.paths if path in facts.tried)
-    return Decision(replace(deploy, paths=paths, expects_old=True).at(DeployStep.PAUSE, facts.now, Phase.READY))
+    in_gap = replace(deploy, switch=replace(deploy.switch, falls_back=False), paths=paths, expects_old=True)
+    return Decision(in_gap.at(DeployStep.PAUSE, facts.now, Phase.READY))
 
 
 def _start_in_place(deploy: Deploy, facts: Facts) -> Decision:

@@ -32,7 +32,7 @@ def first_state(request: Request, terms: Terms, switch_id: str, holder: str, now
         name=_word(request.name, MAX_NAME),
         holder=holder,
         owner=_word(request.owner, MAX_OWNER),
-        falls_back=not judging.no_fallback and not request.is_in_place,
+        falls_back=not judging.no_fallback,
         is_watched=judging.watch_s != 0,
         is_rollback=judging.is_rollback,
         watch_s=math.ceil(judging.watch_s or 0),

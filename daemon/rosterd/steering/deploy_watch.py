@@ -192,7 +192,7 @@ class DeployWatch:
             self._note_names(service, members[name])
             if self._has_fragments(scene, service):
                 parts.append(count_routes(name) if self._is_counting else NO_STEERING)
-                if self.switch.falls_back:
+                if self.switch.falls_back and not self.switch.is_in_place:
                     parts.append(fall_back(Phase.OVER if self.is_fallback_over else phase, name, self.seats[name]))
         checks = NO_STEERING if self.switch.is_in_place else own_checks(self._check_paths, self._check_names)
         self.steering, self._steered_phase = Steering.joined((checks, *parts)), phase

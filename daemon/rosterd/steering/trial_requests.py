@@ -156,9 +156,12 @@ class TrialRequests:
         return replace(visit, slowest_s=browser.slowest_s)
 
     async def _ask_old_as_stranger(self, watch: DeployWatch, service: ServiceSettings) -> None:
-        """Learn where the old version has its login, while it still runs. A quiet site's history may not show it."""
+        """Learn where the old version has its login, while it still runs. A quiet site's history may not show it.
+
+        This repeats reads of users, so it is left out if the fallback is off: such a read may have an effect.
+        """
         server = next(self._servers(watch, service, Side.OLD), None)
-        if server is None:
+        if server is None or not watch.switch.falls_back:
             return
         for _ in range(HISTORY_POLLS):  # it is read from HAProxy when a deploy begins
             if service.name in watch.evidence:

@@ -124,7 +124,7 @@ def _line_to_paste(project: Project) -> str:
     if listed := [name for name in doubtful if name in data]:
         advice += f". Keep {', '.join(listed)} there only if it is no part of your app"
     if left_out := [name for name in (*doubtful, *stores) if name not in data]:
-        advice += f". Do not add {', '.join(left_out)}, unless an older image would harm its data"
+        advice += f". List {', '.join(left_out)} too only if an older image would harm its data"
     return advice
 
 

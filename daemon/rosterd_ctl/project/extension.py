@@ -102,7 +102,7 @@ def misplaced_keys(document: Document) -> Iterator[str]:
     for name, service in document.get("services", {}).items():
         deploy = service.get("deploy", {})
         if labels := sorted(label for label in deploy.get("labels", ()) if label.startswith(PREFIX)):
-            yield (f"{name}: {', '.join(labels)} below deploy.labels has no effect: move it to services.{name}.labels")
+            yield f"{name}: {', '.join(labels)} below deploy.labels has no effect: move it to services.{name}.labels"
         if EXTENSION in deploy:
             yield f"{name}: {EXTENSION} below deploy has no effect: move it to services.{name}.{EXTENSION}"
 
