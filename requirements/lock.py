@@ -3,7 +3,7 @@
 
 One file for each place that something is deployed to, and one for each tool's need:
 
-- `balancer.lock`: the daemon, its DNS providers, and the supervisor of its node.
+- `balancer.lock`: the daemon, its DNS providers, its sender of messages, and the supervisor of its node.
 - `webapp.lock`: the demo web app and the supervisor of its node.
 - `registrar.lock`: the registrar of labelled containers.
 - `dev.lock`: all of these, and what the tests and checks need.
@@ -49,9 +49,10 @@ def requirements() -> dict[str, tuple[str, ...]]:
     daemon = _lines(setup["options"]["install_requires"])
     extra = {name: _lines(text) for name, text in setup["options.extras_require"].items()}
     build = tomllib.loads((TREE / "pyproject.toml").read_text(encoding="utf-8"))["build-system"]["requires"]
+    balancer = daemon + extra["dns"] + extra["notify"] + extra["node"]
     return {
-        "dev.lock": daemon + extra["dns"] + extra["node"] + extra["webapp"] + extra["registrar"] + extra["dev"],
-        "balancer.lock": daemon + extra["dns"] + extra["node"],
+        "dev.lock": balancer + extra["webapp"] + extra["registrar"] + extra["dev"],
+        "balancer.lock": balancer,
         "webapp.lock": extra["webapp"] + extra["node"],
         "registrar.lock": extra["registrar"],
         "apps.lock": extra["apps"],
