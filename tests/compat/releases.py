@@ -24,14 +24,14 @@ from testbed.web_server import WebServer
 TREE = Path(__file__).resolve().parents[2]
 INTERFACES = Path(__file__).with_name("interfaces")
 FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = "0660f2d", "ed62265e", "3ddf5945", "d485f113", "d85450d5", "ffc7c621"
-SEVENTH = "6f6d7b23"
+SEVENTH, EIGHTH = "6f6d7b23", "355c8bc4"
 COMMITS = sorted(file.stem for file in INTERFACES.glob("*.txt"))
 """To add a release, record its interface (interface.py), its exit codes (everyday.py) and a project (freeze.py)."""
 
 
 def sparing(commits):
-    """Return the parameters of a slow test. CI leaves out 0.4.0 and 0.5.0, and runs the releases around them."""
-    spared = {FIFTH, SIXTH}
+    """Return the parameters of a slow test. CI leaves out 0.4.0 to 0.6.0, and runs the releases around them."""
+    spared = {FIFTH, SIXTH, SEVENTH}
     return [pytest.param(commit, marks=pytest.mark.release) if commit in spared else commit for commit in commits]
 
 

@@ -4,7 +4,18 @@ import json
 
 import pytest
 
-from tests.compat.releases import COMMITS, FIFTH, FOURTH, PRESENT, SECOND, SEVENTH, SIXTH, ShippedBalancer, sparing
+from tests.compat.releases import (
+    COMMITS,
+    EIGHTH,
+    FIFTH,
+    FOURTH,
+    PRESENT,
+    SECOND,
+    SEVENTH,
+    SIXTH,
+    ShippedBalancer,
+    sparing,
+)
 from tests.support.deploying import Run, Site, visitors
 
 
@@ -42,7 +53,7 @@ def test_balancer_of_a_release_drains_a_new_node(tmp_path, release):
     check_states(tmp_path, release, [PRESENT])
 
 
-@pytest.mark.parametrize("commit", sparing([SECOND, FIFTH, SIXTH, SEVENTH]))
+@pytest.mark.parametrize("commit", sparing([SECOND, FIFTH, SIXTH, SEVENTH, EIGHTH]))
 def test_balancers_of_two_releases_respond_to_each_other(tmp_path_factory, installed, commit):
     """The first release has no queries between balancers."""
     earlier = installed(commit)
