@@ -16,8 +16,8 @@ from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import compress
-from operator import attrgetter, is_not
+from itertools import compress, groupby
+from operator import attrgetter, is_not, itemgetter
 
 from rosterd.config.renderer import SERVERS_PER_SERVICE, Renders
 from rosterd.config.revision import ConfigRevision
@@ -25,8 +25,9 @@ from rosterd.config.template_types import PLACEHOLDER, Loops, ServiceView, Varia
 from rosterd.config.template_variables import SAMPLES, with_servers
 from rosterd.model import Backend, Desired, Options, ParsedConfig, ServerKey, ServerText
 from rosterd.model.layered import changed_keys, with_changes
+from rosterd.model.server import Backups
 from rosterd.proxy.config_text.lines import split_words
-from rosterd.proxy.config_text.parser import server_options
+from rosterd.proxy.config_text.parser import is_backup, server_options
 from rosterd.system.event_loop import in_thread
 
 _PLACE = re.compile(rf"(?m)^server {PLACEHOLDER} (\S+) #(\w*)\n")
@@ -90,6 +91,7 @@ class _Place:
 
     key: str
     defaults: Options
+    all_backups: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,20 +125,29 @@ class _Frame:
         names, keys = parts[1::3], parts[2::3]
         if contents is None or whole.omitted or list(contents.options) != [(each, PLACEHOLDER) for each in names]:
             return None
+        all_backups = (contents.proxies[name].all_backups for name in names)
         return cls(
             revision,
             variables,
             nonempty,
             services={each.name: each for each in revision.without_servers.services},
-            contents=replace(contents, options={}),
+            contents=replace(contents, options={}, backups=_without_placeholders(contents.backups)),
             texts=tuple(parts[::3]),
-            places=dict(zip(names, map(_Place, keys, contents.options.values()), strict=True)),
+            places=dict(zip(names, map(_Place, keys, contents.options.values(), all_backups), strict=True)),
         )
 
     def views(self, backends: Sequence[Backend]) -> tuple[ServiceView, ...]:
         """Return these services as the template sees them."""
         some = tuple(self.services[each.service] for each in backends)
         return with_servers(replace(self.variables, services=some), backends).services
+
+    def backups_with(self, members: Iterable[ServerKey]) -> Mapping[str, Backups]:
+        """Return the order of each service's backups, with these members' servers at its placeholder."""
+        found = {}
+        for service, keys in groupby(sorted(members), key=itemgetter(0)):
+            static = self.contents.backups.get(service, Backups())
+            found[service] = Backups(static.above, (*(name for _, name in keys), *static.rest))
+        return with_changes(self.contents.backups, found)
 
     def writes_lines_like(self, other: _Frame, service: str) -> bool:
         place = self.places.get(service)
@@ -151,6 +162,8 @@ class _Rendered:
     backends: tuple[Backend, ...]
     lines: Mapping[str, tuple[str, ...]]
     options: Mapping[ServerKey, Options]
+    backups: frozenset[ServerKey]
+    """The members' servers that are backups, in the services where their order matters."""
 
     @classmethod
     def carried_over(cls, last: _Rendered | None, frame: _Frame, backends: tuple[Backend, ...]) -> _Rendered:
@@ -162,7 +175,9 @@ class _Rendered:
             lines.update((service, last.lines[service]) for service in kept)
             gone = [(each.service, name) for each in last.backends if each.service not in kept for name in each.by_name]
             options = with_changes(last.options, {}, gone)
-        return cls(frame, tuple(kept.get(each.service) or _without_servers(each) for each in backends), lines, options)
+        carried = tuple(kept.get(each.service) or _without_servers(each) for each in backends)
+        backups = frozenset(key for key in last.backups if key in options) if last else frozenset()
+        return cls(frame, carried, lines, options, backups)
 
     def has_frame_for(self, revision: ConfigRevision, backends: tuple[Backend, ...]) -> bool:
         return self.frame.revision.renders_like(revision) and all(
@@ -180,11 +195,13 @@ class _Rendered:
                 for name, line in fresh.items():
                     options[service, name] = server_options(frame.places[service].defaults, split_words(line)[0])
         gone = [(change.new.service, name) for change in changes for name in change.gone]
-        return _Rendered(frame, backends, following, with_changes(self.options, options, gone))
+        ordered = (key for key, each in options.items() if is_backup(each) and not frame.places[key[0]].all_backups)
+        backups = self.backups.difference(gone, options).union(ordered)
+        return _Rendered(frame, backends, following, with_changes(self.options, options, gone), backups)
 
     @property
     def desired(self) -> Desired:
-        contents = replace(self.frame.contents, options=self.options)
+        contents = replace(self.frame.contents, options=self.options, backups=self.frame.backups_with(self.backups))
         found = Desired(contents.structure, self.backends, ServerText(self.frame.texts, self.lines), contents)
         vars(found)["omitted"] = ()  # each server has a line; finding that out would look at all of them
         return found
@@ -216,6 +233,15 @@ class _Change:
         for name in sorted(changed):  # from the start, so that the lines before it have their new places
             found.insert(bisect_left(self.new.servers, name, key=name_of), changed[name])
         return tuple(found)
+
+
+def _without_placeholders(backups: Mapping[str, Backups]) -> Mapping[str, Backups]:
+    """Leave out the placeholders, which count as backups below `default-server backup`."""
+    static = dict(backups)
+    for service, (above, rest) in backups.items():
+        if rest[:1] == (PLACEHOLDER,):
+            static[service] = Backups(above, rest[1:])
+    return {service: each for service, each in static.items() if any(each)}
 
 
 def _changed_backends(old: Sequence[Backend], new: Sequence[Backend]) -> list[tuple[Backend, Backend]]:

@@ -162,6 +162,8 @@ class Running:
     """The servers of each service whose health check is running; None unless all servers were polled."""
     probes: Mapping[ServerKey, Probe] = field(default_factory=dict)
     """By the server that each one checks. They are not among `backends`."""
+    order: Mapping[str, tuple[str, ...]] = field(default_factory=dict, compare=False)
+    """The servers of each backend as HAProxy listed them at the last poll of all servers."""
 
 
 def was_reset(before: int, after: int) -> bool:

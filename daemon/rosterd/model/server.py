@@ -137,6 +137,17 @@ class ProxyOptions(NamedTuple):
     """The keyword of a line under `.if` that affects servers; empty if there is none."""
     check_lines: tuple[str, ...] = ()
     """The lines that may affect what a health check sends or accepts, as written; those under `.if` begin with it."""
+    all_backups: bool = False
+    """True if `option allbackups` certainly applies."""
+    persistence: str = ""
+    """The keyword by which clients stay with a server that has no weight: `cookie`, `stick`, or empty."""
+
+
+class Backups(NamedTuple):
+    """The names of a backend's backup servers in the order of the text: those above the first member, and the rest."""
+
+    above: tuple[str, ...] = ()
+    rest: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,6 +167,10 @@ class ParsedConfig:
     hosts: Mapping[str, str] = field(default_factory=dict)
     backends: BackendSections = field(default_factory=BackendSections)
     proxies: Mapping[str, ProxyOptions] = field(default_factory=dict)
+    backups: Mapping[str, Backups] = field(default_factory=dict)
+    """Of the services that have backups, and use only the first one that is up."""
+    checked_static: frozenset[ServerKey] = frozenset()
+    """The static servers that have a health check, and are no backups."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)

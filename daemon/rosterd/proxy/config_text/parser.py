@@ -17,7 +17,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Se
 from dataclasses import dataclass
 from functools import lru_cache
 from hashlib import blake2b
-from itertools import chain, pairwise
+from itertools import chain, pairwise, takewhile
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -32,6 +32,7 @@ from rosterd.model import (
     ServerKey,
 )
 from rosterd.model.layered import between_common_ends
+from rosterd.model.server import Backups
 from rosterd.proxy.config_text.host_map import hosts_in
 from rosterd.proxy.config_text.lines import (
     SECTIONS,
@@ -63,9 +64,12 @@ _AFFECTING_CHECKS = frozenset(
 """Lines that affect health checks, besides options and timeouts. A heading does if it stands under `.if`."""
 
 _WITH_OPTIONS = frozenset(
-    {"default-server", "balance", "hash-type", "cookie", "option", "no", "default", "timeout"}
+    {"default-server", "balance", "hash-type", "cookie", "stick", "option", "no", "default", "timeout"}
 ).union(_AFFECTING_CHECKS - SECTIONS)
 """Lines that may change the `ProxyOptions` of a section."""
+
+_WITH_NAME = frozenset({"cookie", "track", "guid", "check-sni", "verifyhost"})
+"""Server options whose value is a name, which may look like an option: a machine can be called `backup`."""
 
 
 class Section(NamedTuple):
@@ -111,7 +115,20 @@ def _with_line(
     if _affects_checks(all_words):
         line = " ".join((".if", *written) if is_conditional else written)
         options = options._replace(check_lines=(*options.check_lines, line))
+    options = _with_routing(options, all_words, is_conditional=is_conditional)
     return _with_setting(options, written, all_words, is_conditional=is_conditional)
+
+
+def _with_routing(options: ProxyOptions, words: Sequence[str], *, is_conditional: bool) -> ProxyOptions:
+    match words:
+        case ["option", "allbackups"] if not is_conditional:
+            return options._replace(all_backups=True)
+        case ["no" | "default", "option", "allbackups"]:
+            return options._replace(all_backups=False)
+        case ["cookie", *_] | ["stick", "on" | "match", *_]:
+            return options._replace(persistence=words[0])
+        case _:
+            return options
 
 
 def _with_setting(
@@ -164,6 +181,8 @@ class ParsedSection:
     is_dynamic: bool
     digest: bytes
     wait_server: Options
+    backups: Backups
+    checked_static: tuple[ServerKey, ...]
 
 
 class ConfigParser:
@@ -196,6 +215,8 @@ def _contents_of(sections: Sequence[ParsedSection], hosts: Mapping[str, str]) ->
         hosts=hosts,
         backends=dynamic_backends(sections),
         proxies={each.head.name: each.proxy for each in sections if each.head.has_servers},
+        backups={each.head.name: each.backups for each in sections if any(each.backups)},
+        checked_static=frozenset(chain.from_iterable(each.checked_static for each in sections)),
     )
 
 
@@ -205,6 +226,7 @@ def _parsed(section: Section, members: Container[str] | None) -> ParsedSection:
     frame: list[FrameLine] = []
     options: dict[ServerKey, Options] = {}
     static: dict[ServerKey, int | None] = {}
+    servers: dict[ServerKey, Options] = {}  # those of members and the static ones, in the order of the text
     wait_server: Options = ()
     digest = blake2b(digest_size=8)
     for line, proxy in section.lines():
@@ -214,21 +236,62 @@ def _parsed(section: Section, members: Container[str] | None) -> ParsedSection:
         digest.update(f"{plain}\n".encode("utf-8", "surrogateescape"))
         if members is not None and head.has_servers and len(words) > 2:
             if words[0] == "server" and words[1] in members:
-                options[head.name, words[1]] = server_options(proxy.server_defaults, line.written)
+                key = head.name, words[1]
+                options[key] = servers[key] = server_options(proxy.server_defaults, line.written)
                 continue
             if words[0] == "server":
                 static[head.name, words[1]] = _id_of(words)
+                servers[head.name, words[1]] = (*proxy.server_defaults, *words[3:])
                 wait_server = wait_server or wait_server_at_run_time(words)
             elif words[0] == "server-template":
-                static.update(dict.fromkeys((head.name, name) for name in _expanded(words)))
+                keys = [(head.name, name) for name in _expanded(words)]
+                static.update(dict.fromkeys(keys))
+                servers.update(dict.fromkeys(keys, (*proxy.server_defaults, *words[4:])))
         elif words[0] == "description" and head.keyword == "global" and len(words) > 1 and words[1].startswith(MARK):
             structure = words[1].removeprefix(MARK)
             continue
         frame.append(FrameLine(head.heading, sys.intern(plain)))
     is_dynamic = _is_dynamic(section.written, frame[1:])
     return ParsedSection(
-        head, tuple(frame), options, static, proxy, structure, is_dynamic, digest.digest(), wait_server
+        head,
+        tuple(frame),
+        options,
+        static,
+        proxy,
+        structure,
+        is_dynamic,
+        digest.digest(),
+        wait_server,
+        backups=Backups() if proxy.all_backups else _backups(servers, static),
+        checked_static=tuple(key for key in static if _is_checked(servers[key]) and not is_backup(servers[key])),
     )
+
+
+def _backups(servers: Mapping[ServerKey, Options], static: Container[ServerKey]) -> Backups:
+    names = tuple(name for (_, name), options in servers.items() if is_backup(options))
+    above = sum(is_backup(servers[key]) for key in takewhile(static.__contains__, servers))
+    return Backups(names[:above], names[above:])
+
+
+def is_backup(options: Options) -> bool:
+    return _is_on("backup", options)
+
+
+def _is_checked(options: Options) -> bool:
+    return _is_on("check", options) or "track" in options
+
+
+def _is_on(flag: str, options: Options) -> bool:
+    """Return whether a server has this option, and no later `no-` form of it."""
+    if flag not in options:
+        return False
+    is_on, words = False, iter(options)
+    for word in words:
+        if word in _WITH_NAME:
+            next(words, None)
+        elif word.removeprefix("no-") == flag:
+            is_on = word == flag
+    return is_on
 
 
 def server_options(defaults: Options, written: Sequence[str]) -> Options:

@@ -39,6 +39,7 @@ class ServersState:
     backends: Mapping[str, Mapping[str, RunningServer]] = field(default_factory=dict)
     checking: Mapping[str, Sequence[str]] = field(default_factory=dict)
     probes: Mapping[ServerKey, Probe] = field(default_factory=dict)
+    order: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
 
 _Row: TypeAlias = tuple[str, RunningServer, bool]
@@ -76,7 +77,9 @@ class _StateRows:
             if is_checking:
                 checking.setdefault(service, []).append(server.name)
         backends = {name: _sharing(last.backends.get(name, {}), servers) for name, servers in found.items()}
-        state = ServersState(backends if changed_keys(last.backends, backends) else last.backends, checking)
+        order = {name: tuple(servers) for name, servers in found.items()}  # a shared mapping keeps an earlier order
+        shared = backends if changed_keys(last.backends, backends) else last.backends
+        state = ServersState(shared, checking, order=order)
         self._previous = dict(zip(texts, rows, strict=True)), state
         return state
 

@@ -88,6 +88,7 @@ def parse_observation(text: str) -> Running:
         stopping=info.stopping,
         checking=state.checking,
         probes=state.probes,
+        order=state.order,
     )
 
 

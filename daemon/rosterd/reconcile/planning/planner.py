@@ -4,7 +4,7 @@ The daemon and `rosterd plan` both call `next_plan`, so they cannot disagree. `d
 compares the rest of the configuration, and `Planner` remembers what a plan needs from earlier passes.
 
 - Any difference outside the server lines, or in the options of a server, is a reason to reload. With `reload.on_text`
-  set to `warn` it is only reported, unless an edit caused it.
+  set to `warn` it is only reported, unless an edit caused it. The same holds for the order of backups.
 - A candidate that needs a new worker gets no runtime commands before its reload.
 - What a reload cannot fix is no reason for one: a server that the template omits, or a difference that survived a
   reload with this very configuration. These are reported in `Planned.left`.
@@ -47,6 +47,7 @@ from rosterd.reconcile.planning.backend_changes import (
     with_leaving,
     without_servers_of,
 )
+from rosterd.reconcile.planning.backup_order import misplaced_backups
 from rosterd.reconcile.planning.diff import (
     NAMES_SHOWN,
     PlanningContext,
@@ -124,11 +125,15 @@ def next_plan(inputs: PlannerInput) -> Planned:
         plan = _with_hosts(plan, inputs, running)
     if isinstance(plan, Reload):  # a new server may be the one that asks for the new rules, or lacks the route
         plan = without_servers_of(plan, other_rules | _services_that_lose_routes(inputs))
+    # A candidate either gets a new worker, or is accepted first.
+    misplaced = () if inputs.on_trial else tuple(misplaced_backups(desired, running))
+    if not is_only_reported:
+        plan = _with_reasons(plan, misplaced)
     futile: tuple[Reason, ...] = ()
     if isinstance(plan, Reload):
         futile = tuple(reason for reason in plan.reasons if reason in inputs.left)
         plan = _without(replace(plan, lines=found.lines), futile)
-    left = (*omitted, *(found.reasons if is_only_reported else ()), *futile)
+    left = (*omitted, *(found.reasons + misplaced if is_only_reported else ()), *futile)
     return Planned(plan, left, futile, found.lines)
 
 
@@ -144,6 +149,7 @@ def differences_left(desired: Desired, running: Running) -> tuple[Reason, ...]:
     """Return how a worker that has just loaded the desired configuration differs from it."""
     shown, _ = _without_omitted(desired)
     plan = compare(without_manual_drains(shown), running, None)
+    plan = _with_reasons(plan, tuple(misplaced_backups(shown, running)))
     return plan.reasons if isinstance(plan, Reload) else ()
 
 
@@ -193,10 +199,17 @@ def _with_hosts(plan: Plan, inputs: PlannerInput, running: Running) -> Plan:
         obstacle = f"service {min(lacking)} was added at run time, without the rule by which rosterd chooses a server"
     if known is None or obstacle or inputs.by_reload or proxy.apply_mode == "reload" or not is_word(path):
         reason = Reason(ReasonKind.TEXT, obstacle or f"host names: {len(changes)} changed")
-        if isinstance(plan, Reload):
-            return replace(plan, reasons=(*plan.reasons, reason))
-        return Reload((reason,), plan.actions, plan.waits) if isinstance(plan, Runtime) else Reload((reason,))
+        return _with_reasons(plan, (reason,))
     return Runtime(changes, ()) if isinstance(plan, Nothing) else replace(plan, actions=_around(plan.actions, changes))
+
+
+def _with_reasons(plan: Plan, reasons: tuple[Reason, ...]) -> Plan:
+    """Return the plan with further reasons to reload. Its actions do not wait for that reload."""
+    if not reasons:
+        return plan
+    if isinstance(plan, Reload):
+        return replace(plan, reasons=(*plan.reasons, *reasons))
+    return Reload(reasons, plan.actions, plan.waits) if isinstance(plan, Runtime) else Reload(reasons)
 
 
 def _around(actions: tuple[Action, ...], changes: tuple[HostChange, ...]) -> tuple[Action, ...]:

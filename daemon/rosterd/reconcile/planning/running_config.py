@@ -1,6 +1,6 @@
 """What is known of the configuration that a worker runs. Pure.
 
-HAProxy shows only a hash of its configuration, and neither the options nor the order of its servers. The rest is known
+HAProxy shows only a hash of its configuration, and not the options of its servers. The rest is known
 from what the daemon has deployed, or after a restart from the files on disk, if one of them has that hash. A server
 whose options are unknown is assumed to have those of its service, if all others agree.
 """
