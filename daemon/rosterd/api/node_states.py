@@ -39,18 +39,27 @@ def refusals(outcomes: Iterable[NodeResult], state: AdminState) -> list[str]:
     ]
 
 
-def last_servers(status: Mapping[str, Any], members: Mapping[str, Any], names: Collection[str]) -> list[str]:
+def last_servers(
+    status: Mapping[str, Any], members: Mapping[str, Any], names: Collection[str], *, is_drain: bool = False
+) -> list[str]:
     """Return a line for each service that has no other good server than those of the nodes with these names.
 
     `status` and `members` are the daemon's answers; a node has two names, its Serf name and its tag `node`. A name with
-    services, as in `web1/shop`, concerns these alone.
+    services, as in `web1/shop`, concerns these alone. Static servers count only for a drain.
     """
     return [
         f"{service['name']}: no server would be left but {', '.join(sorted(taken))}, so nothing was changed: start "
         "another one, or repeat the command with --force. After a drain, it then serves until another one answers"
         for service, taken, left, beside in _without(status, _chosen(status, members, names))
-        if not left + beside
+        if not left + beside and not (is_drain and _has_static_successor(service, taken))
     ]
+
+
+def _has_static_successor(service: Mapping[str, Any], taken: Collection[str]) -> bool:
+    """Return whether a static server at another endpoint takes the requests of these servers."""
+    endpoints = {(row["address"], row["port"]) for row in service["servers"] if row["name"] in taken}
+    static = (row for row in service.get("template_servers", ()) if row.get("takes_over"))
+    return any((row["address"], row["port"]) not in endpoints for row in static)
 
 
 def too_few_left(

@@ -45,13 +45,13 @@ from rosterd_node import advice
 from rosterd_node.node_update import NodeUpdate
 
 
-def refuse_last(settings_file: Path | None, names: Sequence[str]) -> None:
+def refuse_last(settings_file: Path | None, names: Sequence[str], *, is_drain: bool = False) -> None:
     """Raise NodeIsLast if a service would have no healthy server without these nodes.
 
     The check is skipped without a local daemon: the commands also work on web nodes.
     """
     with contextlib.suppress(DaemonUnreachable):
-        if lines := last_servers(*status_and_members(settings_file), names):
+        if lines := last_servers(*status_and_members(settings_file), names, is_drain=is_drain):
             raise NodeIsLast("\n".join(lines))
 
 

@@ -104,6 +104,9 @@ def _updated(
 TemplateServers = Mapping[str, Mapping[str, int | None]]
 """The static servers, by service and name, with the id of their line (None if it has none)."""
 
+StaticEndpoints: TypeAlias = Mapping[str, Mapping[str, Endpoint | None]]
+"""The endpoints of static servers, by service and name; None for a Unix socket."""
+
 EVERY_ADDRESS = (IPv4Address("0.0.0.0"), IPv6Address("::"))  # noqa: S104  the addresses of a bind that names none
 
 
@@ -134,6 +137,7 @@ class PolicyInput:
     - `strictly_damped_until`: those that are damped even if no other member would serve.
     - `own`: the endpoints on which the balancer itself listens.
     - `template_servers`: the servers that the template itself defines.
+    - `serving_static`: those of them that can take over from a drained server.
     - `tracked_services`: the service that a service's servers track, by the tracking service.
     - `refused`: each (service, member) that has no server, because what the member declares is refused.
     - `guard_overridden`: whether an operator has overridden the isolation guard.
@@ -152,6 +156,7 @@ class PolicyInput:
     strictly_damped_until: Mapping[str, float] = field(default_factory=dict)
     own: Own = Own()
     template_servers: TemplateServers = field(default_factory=dict)
+    serving_static: StaticEndpoints = field(default_factory=dict)
     tracked_services: Mapping[str, str] = field(default_factory=dict)
     refused: frozenset[ServerKey] = frozenset()
     guard_overridden: bool = False
@@ -198,6 +203,16 @@ def _weight(server: RunningServer, service: ServiceSettings) -> int:
 def answer_of(server: RunningServer) -> bool | None:
     """Return whether the server's health check passes; None for a new server, before the first result."""
     return None if server.is_untried or (server.up and not server.checked) else server.up
+
+
+def serving_static(running: Running, checked: Iterable[ServerKey]) -> StaticEndpoints:
+    """Return those of the `checked` static servers that pass their check, and get requests."""
+    found: dict[str, dict[str, Endpoint | None]] = {}
+    for service, name in checked:
+        server = running.backends.get(service, {}).get(name)
+        if server is not None and server.serves and server.checked and not (server.check_off or server.check_failure):
+            found.setdefault(service, {})[name] = None if server.address is None else (server.address, server.port)
+    return found
 
 
 def answers_in(running: Running) -> Mapping[ServerKey, bool]:

@@ -339,7 +339,8 @@ class Maximum:
 # - The server of a member that left keeps its traffic while it is healthy and no wanted server is. If the service has
 #   no wanted member it is removed: an operator may shut a service down.
 # - One query can drain many nodes, so the last server that a tag drains keeps its traffic while it is healthy and no
-#   other server is. A tag that sets maintenance always takes effect.
+#   other server is. A tag that sets maintenance always takes effect. In this rule alone, a server of the template
+#   counts too, unless it leads to the same endpoint.
 #
 # Unknown health counts in favour of keeping: as failing for the other servers, as passing for the one in question.
 
@@ -363,7 +364,13 @@ class Minimum:
             return candidates
         drained = [each for each in candidates if each.as_last and self._is_automatic(each) and not self._is_down(each)]
         last = min(drained, key=lambda each: (not self._is_healthy(each), each.server.name), default=None)
+        if last is None or self._has_static_successor(last.server):
+            return candidates
         return [each.as_last if each is last and each.as_last else each for each in candidates]
+
+    def _has_static_successor(self, server: Server) -> bool:
+        endpoints = self.view.serving_static.get(self.service, {}).values()
+        return any(each is None or (effective_address(each[0]), each[1]) != _endpoint(server) for each in endpoints)
 
     def _needed(self, spares: Sequence[Candidate], candidates: Sequence[Candidate]) -> set[str]:
         spares = [each for each in spares if self._takes_traffic(each)]

@@ -21,7 +21,7 @@ from rosterd.model import Address, AdminState, Backend, Change, Desired, Running
 from rosterd.model.fingerprint import Generation, of_desired
 from rosterd.policy import Decision, Held, PolicyInput, ServersByBackend, TemplateServers, end_of, inherited_lines
 from rosterd.policy.check_interval import Pacer
-from rosterd.policy.inputs import EndpointHistory
+from rosterd.policy.inputs import EndpointHistory, StaticEndpoints, serving_static
 from rosterd.proxy.config_text.parser import factors_in
 from rosterd.reconcile.decision_events import log_check_intervals, log_decision, log_stray_states
 from rosterd.reconcile.planning.outcome import Goal, Outcome, next_decision
@@ -217,12 +217,19 @@ class Decider:
             strictly_damped_until=members.strictly_damped_until(limits, now),
             own=revision.listens_at(self._own_addresses),
             template_servers=revision.template_servers,
+            serving_static=self._serving_static(),
             tracked_services=revision.tracked_services,
             guard_overridden=self._override_is_decided,  # a copy: an operator may override meanwhile
             history=self._history.uses,
             answered=haproxy.answered,
             refused=revision.table.barred,
         )
+
+    def _serving_static(self) -> StaticEndpoints:
+        running, good = self._haproxy.running, self._last_good_outcome
+        if running is None or good is None or good.desired.contents is None:
+            return {}
+        return serving_static(running, good.desired.contents.checked_static)
 
     async def _outcome(
         self, table: Table, revision: ConfigRevision, view: PolicyInput, now: float, last: Outcome | None

@@ -140,6 +140,7 @@ class _Anonymizer:
             ),
             "members": (self._name, self._entry),
             "template_servers": (self._server, self._id),
+            "serving_static": (self._server, lambda endpoint: endpoint and [self._address(endpoint[0]), endpoint[1]]),
             "tracked": (self._service, self._service),
             "history": (self._place, lambda uses: [[self._name(name), until] for name, until in uses]),
             "why": (self._server, self._reason),

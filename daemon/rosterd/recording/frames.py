@@ -15,7 +15,7 @@ from typing import Any, TypeAlias
 
 from rosterd.members.table import Table
 from rosterd.members.validation import TagRules, parse_member
-from rosterd.model import AdminState, Entry, MemberRecord, Server, ServerKey, Status
+from rosterd.model import AdminState, Endpoint, Entry, MemberRecord, Server, ServerKey, Status
 from rosterd.model.layered import changed_keys
 from rosterd.model.memo import once_for_each
 from rosterd.policy import Category, Decision, Own, PolicyInput, ServersByBackend
@@ -120,7 +120,12 @@ def _values(moment: TimedDecision) -> Mapping[str, _Values]:
         "settings": moment.settings,
         "why": reasons_of(decision),
     }
-    by_service = {"served": view.served, "decided": decision.lines, "template_servers": view.template_servers}
+    by_service = {
+        "served": view.served,
+        "decided": decision.lines,
+        "template_servers": view.template_servers,
+        "serving_static": view.serving_static,
+    }
     return by_service | {name: {"": each} for name, each in sections.items()}
 
 
@@ -202,6 +207,7 @@ _ENCODERS: Mapping[str, Callable[[Any], Json]] = {
     "by_hand": lambda state: state.value,
     "facts": _fact,
     "history": _uses,
+    "serving_static": lambda endpoint: endpoint and [str(endpoint[0]), endpoint[1]],
     "answered": lambda _: True,
     "decided": _server,
 }
@@ -239,6 +245,9 @@ def inputs_of(state: State, now: float) -> Inputs:
     template_servers: dict[str, dict[str, int | None]] = {}
     for (service, name), number in pairs("template_servers"):
         template_servers.setdefault(service, {})[name] = number
+    serving_static: dict[str, dict[str, Endpoint | None]] = {}
+    for (service, name), endpoint in pairs("serving_static"):
+        serving_static.setdefault(service, {})[name] = endpoint and (ip_address(endpoint[0]), endpoint[1])
     view = PolicyInput(
         served=lines_of(state, "served"),
         answering=dict(pairs("answering")),
@@ -252,6 +261,7 @@ def inputs_of(state: State, now: float) -> Inputs:
             frozenset((ip_address(address), int(port)) for address, port in map(_pair, facts["own_binds"])),
         ),
         template_servers=template_servers,
+        serving_static=serving_static,
         tracked_services=state.get("tracked", {}),
         refused=frozenset(key for key, _ in pairs("refused")),
         guard_overridden=facts["guard_overridden"],
