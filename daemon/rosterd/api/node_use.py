@@ -1,6 +1,7 @@
 """Whether a node is idle or back on this balancer: the one definition for every command that waits for either. Pure.
 
-- Idle: no worker, old or new, has a request on the node or can still send it one.
+- Idle: no worker, old or new, has a request on the node or can still send it one. Where a template's own
+  `cookie` or `stick` rule leads clients to a drained server, none of them has come for `STICKY_QUIET_S`.
 - Healthy: in each of the node's services, its last health check has passed.
 - Back: it is healthy and in the traffic, is not ejected, and its slow start is over.
 
@@ -18,7 +19,7 @@ from rosterd.api.explain import stages_of
 from rosterd.model import AdminState, Entry, Member, Quarantined, RunningServer, ServerKey, Status
 from rosterd.model.member import ServerUse
 from rosterd.model.running import CheckFailure
-from rosterd.model.server import Options
+from rosterd.model.server import Options, ProxyOptions
 from rosterd.proxy.runtime_api.stats import FAILURES_BY_NAME, PASSED_NAMES
 from rosterd.proxy.server_use import ServerStat, WorkerUse
 from rosterd.report import Report
@@ -28,6 +29,13 @@ from rosterd_node.tags import is_unhealthy
 
 MAX_SPREAD: Final = 1.5
 """`spread-checks` lengthens the interval between two checks by at most 50 %."""
+
+STICKY_QUIET_S: Final = 10
+
+_STICKY_REMEDIES: Final = {
+    "cookie": 'set sticky = "cookie" for that service, so that a drain moves them',
+    "stick": "only maintenance moves the clients of a stick table",
+}
 
 _INTER: Final = re.compile(r"(?:^| )inter (\d+)(us|ms|s|m|h|d)?(?= |$)")
 _SECONDS: Final = {"us": 1e-6, "ms": 1e-3, "": 1e-3, "s": 1, "m": 60, "h": 3600, "d": 86400}
@@ -64,9 +72,14 @@ def wanted_servers(report: Report, names: Collection[str], services: Collection[
 
 
 def use_of(
-    report: Report, timing: CheckTiming, workers: Sequence[WorkerUse], name: str, asked: Sequence[str]
+    report: Report,
+    timing: CheckTiming,
+    workers: Sequence[WorkerUse],
+    name: str,
+    asked: Sequence[str],
+    proxies: Mapping[str, ProxyOptions] | None = None,
 ) -> ServerUse:
-    """Return the verdicts on a member in the services `asked`, or in all."""
+    """Return the verdicts on a member in the services `asked`, or in all; `proxies` are the backends' options."""
     current = [server for worker in workers if not worker.is_old for server in worker.servers]
     stats = {server.service: server for server in current if server.name == name}
     entry = report.table.entries.get(name)
@@ -78,10 +91,11 @@ def use_of(
     wanted = wanted_servers(report, server_names(report, name), asked)
     serving = [server for server in current if server.is_open or (server.service, server.name) in wanted]
     in_services = {service for service, _ in wanted} | {server.service for server in serving}
+    sticky = () if in_services else _sticky_clients(workers, proxies or {})
     return ServerUse(
         serves=any(server.status.startswith(("UP", "no check")) for server in serving),
         sessions=sessions,
-        not_idle=", ".join(_not_idle(report, workers, sessions, name, in_services)),
+        not_idle=", ".join((*_not_idle(report, workers, sessions, name, in_services), *sticky)),
         unhealthy=unhealthy,
         not_back=unhealthy or _joined({each.name: _not_back(report, stats[each.name]) for each in services}),
         checked_s=round(max(ages, default=0.0), 3),
@@ -112,6 +126,22 @@ def _not_idle(
         yield f"still serves it in {', '.join(sorted(services))}{', as no other server is up' if is_kept else ''}"
     if unassigned := sum(worker.unassigned for worker in workers):
         yield f"an old worker has {unassigned} open client connections that can still reach it"
+
+
+def _sticky_clients(workers: Sequence[WorkerUse], proxies: Mapping[str, ProxyOptions]) -> Collection[str]:
+    """Return a reason for each service in which sticky clients may still use the drained server."""
+    reasons: dict[str, str] = {}
+    for worker in workers:
+        for server in worker.servers:
+            service = server.service
+            remedy = _STICKY_REMEDIES.get(proxies.get(service, ProxyOptions()).persistence)
+            if not (remedy and server.is_draining):
+                continue
+            if server.is_addressed and server.unused_s < STICKY_QUIET_S:
+                reasons[service] = f"sticky clients of {service} have used it in the last {STICKY_QUIET_S} s: {remedy}"
+            elif worker.reloaded_s < STICKY_QUIET_S:
+                reasons.setdefault(service, f"watching for sticky clients of {service} after a reload")
+    return reasons.values()
 
 
 def _services(report: Report, entry: Entry | None, asked: Sequence[str]) -> Sequence[ServiceSettings]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
@@ -10,6 +11,7 @@ from rosterd.model import ServerKey
 from rosterd.proxy.reload import Master
 from rosterd.proxy.runtime_api.master import SHOW_OLD_WORKER, SHOW_SESSIONS, by_master, connections_in, sessions_in
 from rosterd.proxy.runtime_api.stats import SHOW_SERVER_STAT, stat_rows
+from rosterd.proxy.runtime_api.worker import SHOW_INFO, max_age_s
 
 MAX_COMMANDS = 50
 """Maximum number of commands in one line to HAProxy."""
@@ -28,11 +30,20 @@ class ServerStat:
     check_code: str = ""
     check_duration_s: float = 0.0
     is_throttled: bool = False
+    is_addressed: bool = False
+    """True if it has had requests that were not balanced, as with a cookie."""
+    unused_s: float = math.inf
+    """Whole seconds since its last request began."""
 
     @property
     def is_open(self) -> bool:
         """True if it gets requests whenever its health check passes."""
         return self.weight > 0 and not self.status.startswith(("MAINT", "DRAIN"))
+
+    @property
+    def is_draining(self) -> bool:
+        """True if it gets only the requests of clients that stick to it."""
+        return not self.is_open and not self.status.startswith(("MAINT", "DOWN"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +58,8 @@ class WorkerUse:
     is_old: bool
     servers: tuple[ServerStat, ...]
     unassigned: int = 0
+    reloaded_s: float = math.inf
+    """The time since the reload that has started the current worker, and its counters."""
 
 
 async def read_workers(master: Master, names: Collection[str], services: Collection[str]) -> tuple[WorkerUse, ...]:
@@ -63,7 +76,10 @@ async def read_workers(master: Master, names: Collection[str], services: Collect
             answer = await master.socket.ask(by_master(SHOW_OLD_WORKER, worker.pid))
             assigned = {session.connection for session in sessions_in(answer) if session.server}
             unassigned = max(0, connections_in(answer) - len(assigned))
-        found.append(WorkerUse(worker.pid, is_old, servers, unassigned))
+        reloaded_s = math.inf
+        if processes.reloads and not is_old and any(each.is_draining for each in servers):
+            reloaded_s = max_age_s(await master.socket.ask(by_master(SHOW_INFO, worker.pid)))
+        found.append(WorkerUse(worker.pid, is_old, servers, unassigned, reloaded_s))
     if not processes.workers or (await master.processes()).workers != processes.workers:
         raise ProxyUnreachable("HAProxy is being reloaded")
     return tuple(found)
@@ -86,10 +102,36 @@ def _servers(answer: str, names: Collection[str]) -> Iterator[ServerStat]:
     rows = stat_rows(
         SHOW_SERVER_STAT,
         "".join([header, *meant]),
-        texts=("pxname", "svname", "status", "check_status", "check_code", "check_duration", "throttle"),
-        numbers=("weight", "scur", "qcur"),
+        texts=("pxname", "svname", "status", "check_status", "check_code", "check_duration", "throttle", "lastsess"),
+        numbers=("weight", "scur", "qcur", "stot", "lbtot"),
     )
-    for service, name, status, check, code, duration_ms, throttle, weight, running, queued in rows:
+    for (
+        service,
+        name,
+        status,
+        check,
+        code,
+        duration_ms,
+        throttle,
+        last_s,
+        weight,
+        running,
+        queued,
+        total,
+        balanced,
+    ) in rows:
         duration_s = int(duration_ms) / 1000 if duration_ms.isdecimal() else 0.0
         sessions = int(running) + int(queued)
-        yield ServerStat(service, name, status, int(weight), sessions, check, code, duration_s, bool(throttle))
+        yield ServerStat(
+            service,
+            name,
+            status,
+            int(weight),
+            sessions,
+            check,
+            code,
+            duration_s,
+            bool(throttle),
+            is_addressed=int(total) > int(balanced),
+            unused_s=int(last_s) if last_s.isdecimal() else math.inf,
+        )
