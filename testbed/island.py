@@ -30,12 +30,6 @@ if TYPE_CHECKING:
 
 _SUBNETS = 250
 _COMMAND_S = 60.0
-# Only incoming packets: sending into a black hole is an error, which Serf takes for a fault of its own.
-_GOSSIP = tuple(
-    ("pref", "10", "iif", "eth0", "ipproto", protocol, end, str(GOSSIP_PORT), "blackhole")
-    for protocol in ("udp", "tcp")
-    for end in ("sport", "dport")
-)
 _BRIDGE_MAC = "02:00:00:00:00:01"
 """Without one of its own, a bridge takes that of a cable, and changes it when the cable goes."""
 _STRIDE = 37
@@ -43,6 +37,15 @@ _STRIDE = 37
 
 SHARED = "shared"
 """An island's interface in a shared network."""
+
+
+def _gossip_rules(protocols: tuple[str, ...]) -> list[tuple[str, ...]]:
+    # Only incoming packets: sending into a black hole is an error, which Serf takes for a fault of its own.
+    return [
+        ("pref", "10", "iif", "eth0", "ipproto", protocol, end, str(GOSSIP_PORT), "blackhole")
+        for protocol in protocols
+        for end in ("sport", "dport")
+    ]
 
 
 def _subnet(number: int) -> str:
@@ -110,14 +113,14 @@ class Island:
         """Plug the cable in again."""
         _ip("link", "set", self.cable, "up")
 
-    def drop_gossip(self) -> None:
+    def drop_gossip(self, protocols: tuple[str, ...] = ("udp", "tcp")) -> None:
         """Drop incoming packets from and to Serf's gossip port; all others pass."""
-        for rule in _GOSSIP:
+        for rule in _gossip_rules(protocols):
             self._inside("rule", "add", *rule)
 
-    def restore_gossip(self) -> None:
+    def restore_gossip(self, protocols: tuple[str, ...] = ("udp", "tcp")) -> None:
         """Let gossip pass again."""
-        for rule in _GOSSIP:
+        for rule in _gossip_rules(protocols):
             self._inside("rule", "del", *rule)
 
     # --- life ---------------------------------------------------------------------------------------------------

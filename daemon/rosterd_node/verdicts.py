@@ -62,7 +62,9 @@ class Verdict:
         return f"{state}; {self.sessions} in progress" if self.not_idle else f"{state}; idle"
 
 
-SILENT = Verdict("it does not respond in time: its rosterd may be busy, stopped or outdated")
+SILENT = Verdict(
+    "it does not respond in time: its rosterd may be busy, stopped or outdated, or its gossip port closed to UDP"
+)
 LOST = Verdict("its Serf agent has failed, and its HAProxy may still send requests")
 OLDER = (
     "runs rosterd 0.1.0, which reports neither new health checks nor idle connections to an old worker: "

@@ -12,6 +12,11 @@ ABOUT_JOINING: Final = re.compile(r"agent: joining: |serf: Attempting re-join")
 """What a line contains when the agent begins to join other members."""
 
 PLAIN_NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,128}")
+TCP_ONLY_PROBE: Final = re.compile(
+    rf"[^\[]*\[WARN\] memberlist: Was able to connect to ({PLAIN_NAME.pattern}) (?:but other|over TCP but UDP) probes "
+)
+"""How the line begins for a probe that only TCP has answered, in older and newer agents."""
+
 _ABOUT_ONE: Final = re.compile(
     rf"serf: (?:EventMember[A-Za-z]+|messageLeaveType): ({PLAIN_NAME.pattern})(?: [0-9a-f.:]+)?"
 )

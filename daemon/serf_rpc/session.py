@@ -32,13 +32,14 @@ from typing import Final, TypeAlias
 from serf_rpc import requests
 from serf_rpc.errors import AgentUnreachable, OutOfStep
 from serf_rpc.known_members import KnownMembers
-from serf_rpc.log_lines import ABOUT_JOINING, ABOUT_MEMBERS
+from serf_rpc.log_lines import ABOUT_JOINING, ABOUT_MEMBERS, TCP_ONLY_PROBE
 from serf_rpc.messages import Accepted, Members, Message, RecordSkipped, Refused
 from serf_rpc.protocol import Wire
 from serf_rpc.refusals import refusal
 from serf_rpc.requests import Command, Reading
 from serf_rpc.rhythm import LIVELY_S, MAX_INTERVAL_S, MAX_SHARE, ReplyTimes, Rhythm
 from serf_rpc.session_steps import Signal, State, advance
+from serf_rpc.tcp_only import TcpOnlyMembers
 from serf_rpc.values import LogLine, Member, Stats
 
 
@@ -58,6 +59,8 @@ class MemberList:
 
     members: tuple[Member, ...]
     stats: Stats
+    tcp_only: tuple[Member, ...] = ()
+    """The alive members that respond to the agent's probes by TCP, but not by UDP."""
 
 
 SessionEvent: TypeAlias = JoinBegun | BecameLive | MemberList
@@ -83,6 +86,7 @@ class Session:
         self._sent: dict[Command, float] = {}
         self._stats: Stats | None = None
         self._known = KnownMembers()
+        self._tcp_only = TcpOnlyMembers()
         self._woken = False
         self.lines = 0
         """Number of log lines that have come so far."""
@@ -180,6 +184,8 @@ class Session:
                 if ABOUT_MEMBERS.search(text):
                     self._log_spoke = True
                     self._take_news(text, now)
+                elif probe := TCP_ONLY_PROBE.match(text):
+                    self._tcp_only.note(probe[1], now)
                 elif not self._has_joined and ABOUT_JOINING.search(text):
                     self._has_joined = True
                     return (JoinBegun(),)
@@ -268,7 +274,8 @@ class Session:
             self._rested_at = now + took
         if is_partial:
             return ()
-        table = MemberList(self._known.in_order, self._stats)
+        in_order = self._known.in_order
+        table = MemberList(in_order, self._stats, self._tcp_only.among(in_order, self._stats, now))
         return (table,) if was_live else (BecameLive(), table)
 
     def _ask_what_is_due(self, now: float) -> None:

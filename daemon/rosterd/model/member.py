@@ -58,6 +58,14 @@ class MissingNode(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
+class BlockedUdp:
+    """The members that the local agent reaches by TCP alone, and the gossip ports of both sides."""
+
+    members: tuple[str, ...]
+    ports: tuple[int, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Snapshot:
     """The agent's whole member table at one moment, with the agent's own health.
 
@@ -73,6 +81,7 @@ class Snapshot:
     encrypted: bool | None = None
     expects_no_server: bool = False
     host_problems: tuple[HostProblem, ...] = ()
+    blocked_udp: BlockedUdp | None = None
 
 
 class Status(Enum):

@@ -20,6 +20,7 @@ from rosterd.members.hosts import HostList, with_containers
 from rosterd.members.table import ROLE
 from rosterd.model import MemberRecord, Snapshot
 from rosterd.model.layered import between_common_ends
+from rosterd.model.member import BlockedUdp
 from rosterd.serf.stored_lists import read_lists
 from serf_rpc import Deadlines, QueryAnswer, connect
 from serf_rpc.session import MemberList
@@ -71,7 +72,17 @@ class Snapshots:
         self._records = (*self._records[: before.start], *changed, *self._records[before.stop :])
         self._members = table.members
         stats = table.stats
-        return Snapshot(self._records, stats.health_score, stats.raw_agent, stats.encrypted)
+        return Snapshot(
+            self._records, stats.health_score, stats.raw_agent, stats.encrypted, blocked_udp=_blocked_udp(table)
+        )
+
+
+def _blocked_udp(table: MemberList) -> BlockedUdp | None:
+    if not table.tcp_only:
+        return None
+    own = (each for each in table.members if each.raw_name == table.stats.raw_agent)
+    ports = {each.port for each in (*table.tcp_only, *own)}
+    return BlockedUdp(tuple(each.name for each in table.tcp_only), tuple(sorted(ports)))
 
 
 CALLER_DECIDES: Final = Deadlines(reply_s=math.inf, join_s=math.inf)

@@ -40,7 +40,7 @@ from serf_rpc import SerfRpcError, connect
 from serf_rpc import requests as rpc
 from serf_rpc.messages import Accepted, Members, Message, QueryEnded
 from serf_rpc.requests import Command, Request
-from serf_rpc.values import QueryAck, QueryAnswer
+from serf_rpc.values import Member, QueryAck, QueryAnswer
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
@@ -140,6 +140,8 @@ class StateChange:
         for asked in self._asked.values():
             if asked.node.shows(state, asked.node.services):
                 asked.outcome = ShownBefore(asked.node)
+        self._acknowledged: set[bytes] = set()
+        self._members: Sequence[Member] = ()
         self._read_due = now
         self._reading_since: float | None = None
 
@@ -189,6 +191,7 @@ class StateChange:
         """
         match message:
             case QueryAck(sender):
+                self._acknowledged.add(sender)
                 for asked in self._of(sender):
                     self._note_received(asked, now)
             case QueryAnswer(sender, payload):
@@ -259,6 +262,7 @@ class StateChange:
         began = now if self._reading_since is None else self._reading_since
         self._reading_since = None
         self._read_due = now + min(max(READ_INTERVAL_S, now - began), MAX_READ_INTERVAL_S)
+        self._members = members.records
         names = {asked.node.name.encode() for asked in self._open()}
         if any(asked.node.host_agent for asked in self._open()):
             meant = [each for each in records_with_containers(members.records, self._lists()) if each.name in names]
@@ -276,7 +280,10 @@ class StateChange:
 
     def _not_shown(self, asked: _Asked) -> NotShown:
         within = f"within {self._timeouts.nodes_s:g} s"
-        if asked.node.host_agent:
+        host = asked.node.host_agent
+        if host and host.encode() not in self._acknowledged:
+            why = f"is on a host that did not acknowledge the query {within}: {self._udp_remedy(host)}"
+        elif host:
             why = f"does not have the state in its host's list {within}: check the host's agent, and the daemon here"
         elif asked.responded:
             tag = asked.node.tags[0]
@@ -284,8 +291,16 @@ class StateChange:
         elif asked.received:
             why = f"received the query but did not respond {within}: its agent has no handler for {QUERY}, or it failed"
         else:
-            why = f"did not acknowledge the query {within}: check its agent and its network"
+            why = f"did not acknowledge the query {within}: {self._udp_remedy(asked.node.name)}"
         return NotShown(asked.node, f"{asked.node} {why}")
+
+    def _udp_remedy(self, agent: str) -> str:
+        """Return what to check for an agent that gets no query. TCP alone keeps it alive in the member list."""
+        ports = (f"UDP port {each.port} of {each.address}" for each in self._members if each.raw_name == agent.encode())
+        return (
+            f"queries travel by UDP, so unless it has just stopped, open {next(ports, 'its gossip port')} "
+            "and this machine's gossip port in each firewall between them"
+        )
 
 
 async def change_state(
