@@ -17,6 +17,7 @@ OBSERVE_S: Final = 60.0
 TEMPLATE: Final = """\
 global
     description rosterd:{{ structure }}
+    stats socket "$SOCKET_OF_THE_FAKE" level admin
 {% for service in services %}
 backend {{ service.name }}
 {% for server in service.servers %}

@@ -40,6 +40,7 @@ from tests.support.rendering import InProcessRenderer, blueprint_of, combine_in_
 TEMPLATE = """\
 global
     description rosterd:{{ structure }}
+    stats socket "$SOCKET_OF_THE_FAKE" level admin
 {% for service in services %}
 backend {{ service.name }}
 {% for server in service.servers %}

@@ -76,14 +76,16 @@ def render(
     services = tuple(services)
     variables = rendering.variables(structure, proxy, services, backends, tls=tls)
     hosts = [effective_service(each, proxy) for each in services]
-    return with_hosts(rendering.finished(rendered(template, variables), proxy), str(proxy.hosts_file), hosts)
+    return with_hosts(
+        rendering.finished(rendered(template, variables), proxy, variables.structure), str(proxy.hosts_file), hosts
+    )
 
 
 def trial(template: Template, proxy: ProxySettings, services: Iterable[ServiceSettings]) -> rendering.Trial:
     """Return the texts that the checks of a template read."""
     services = tuple(services)
     trials = rendering.trial_variables(proxy, services, rule_samples(services))
-    return rendering.Trial(*(rendering.finished(rendered(template, each), proxy) for each in trials))
+    return rendering.Trial(*(rendering.finished(rendered(template, each), proxy, each.structure) for each in trials))
 
 
 def structure_digest(template: Template, proxy: ProxySettings, services: Iterable[ServiceSettings]) -> str:
@@ -115,7 +117,9 @@ class InProcessRenderer:
 
     async def configuration(self, blueprint: ConfigRevision, variables: Variables) -> str:
         """Return the template's text with these variables."""
-        return rendering.finished(rendered(blueprint.template, variables), blueprint.settings.proxy)
+        return rendering.finished(
+            rendered(blueprint.template, variables), blueprint.settings.proxy, variables.structure
+        )
 
     async def separated(self, blueprint, variables, loops):
         return separated(blueprint.template, variables, loops, MAX_TEXT)

@@ -76,8 +76,10 @@ from rosterd.model import (
 from rosterd.paths import DEFAULT_CERTIFICATE
 from rosterd.policy import Decision, PolicyInput, ServersByBackend, answers_in, decide, inherited_lines
 from rosterd.policy.candidates import Ports, ambiguous_ports
+from rosterd.policy.inputs import with_nodes
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.host_map import hosts_in
+from rosterd.proxy.config_text.node_comments import nodes_in
 from rosterd.proxy.config_text.state_file import reads_server_state
 from rosterd.proxy.runtime_api.actions import lines_of
 from rosterd.proxy.runtime_api.responses import read_address
@@ -354,9 +356,12 @@ def _steering(revision: ConfigRevision, running: Running, status: Mapping[str, A
             seen = running.backends.get(service["name"], {}).get(row["name"])
             is_in_maintenance = seen is not None and seen.state is AdminState.MAINT
             aside[service["name"], row["name"]] = AdminState.MAINT if is_in_maintenance else AdminState.DRAIN
+    return Steering(aside, tuple(steered_entries(hosts_in(_installed_text(revision)))))
+
+
+def _installed_text(revision: ConfigRevision) -> str:
     proxy = revision.settings.proxy
-    on_disk = hosts_in(_text_or_none(ConfigFile(proxy.config_file, proxy.state_dir).read) or "")
-    return Steering(aside, tuple(steered_entries(on_disk)))
+    return _text_or_none(ConfigFile(proxy.config_file, proxy.state_dir).read) or ""
 
 
 def _situation(revision: ConfigRevision, desired: Desired, running: Running, status: Mapping[str, Any]) -> PlannerInput:
@@ -505,6 +510,8 @@ def _decided(
     revision: ConfigRevision, table: Table, view: PolicyInput, status: Mapping[str, Any]
 ) -> tuple[Backend, ...]:
     services, own, tracked = revision.table, revision.template_servers, revision.tracked_services
+    if status and revision.template.uses_nodes:
+        view = replace(view, served=with_nodes(view.served, nodes_in(_installed_text(revision))))
     view = replace(view, template_servers=own, tracked_services=tracked, refused=services.barred)
     decision = decide(table, services.services, view, revision.settings.policy, _NOW)
     told = {name for error in services.errors for name in error.members}

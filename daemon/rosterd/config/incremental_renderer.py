@@ -202,7 +202,10 @@ class _Rendered:
     @property
     def desired(self) -> Desired:
         contents = replace(self.frame.contents, options=self.options, backups=self.frame.backups_with(self.backups))
-        found = Desired(contents.structure, self.backends, ServerText(self.frame.texts, self.lines), contents)
+        texts = self.frame.texts
+        if nodes := self.frame.revision.node_comments(self.backends):
+            texts = (*texts[:-1], texts[-1] + nodes)
+        found = Desired(contents.structure, self.backends, ServerText(texts, self.lines), contents)
         vars(found)["omitted"] = ()  # each server has a line; finding that out would look at all of them
         return found
 

@@ -19,7 +19,7 @@ from rosterd.config.renderer import Renderer
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout
 from rosterd.config.template import Part, Template
-from rosterd.errors import StateDirUnreadable, TemplateError
+from rosterd.errors import SettingsError, StateDirUnreadable, TemplateError
 from rosterd.settings import Settings
 from rosterd.system.files import PRIVATE, read_regular, replace_file
 
@@ -142,7 +142,7 @@ async def first_rollout(
         revision = await renderer.revision(settings, text.template())
         if good is not None:
             revision.check_rules()
-    except TemplateError:
+    except (SettingsError, TemplateError):
         if good is None:
             raise
         return EditRollout(good, None)
@@ -150,10 +150,10 @@ async def first_rollout(
 
 
 async def _last_good(settings: Settings, kept: Template, renderer: Renderer) -> ConfigRevision | None:
-    with contextlib.suppress(TemplateError):
+    with contextlib.suppress(SettingsError, TemplateError):
         return await renderer.revision(settings, kept)
     # After a rollback, the copy has the shipped template of a later version, whose variables may not exist here.
-    with contextlib.suppress(TemplateError, Unreadable):
+    with contextlib.suppress(SettingsError, TemplateError, Unreadable):
         if (current := with_current_shipped(kept)) != kept:
             return await renderer.revision(settings, current)
     return None

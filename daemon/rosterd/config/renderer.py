@@ -18,6 +18,7 @@ from typing import Protocol
 from rosterd.config.render_child import LENGTH, MISTAKE, TEXTS, RenderChild, RenderFork, max_cpu_s
 from rosterd.config.revision import ConfigRevision, trial_of
 from rosterd.config.rollout import EditRollout
+from rosterd.config.route_check import check_routes
 from rosterd.config.template import MAX_FRAME, MAX_TEXT, TEXT_PER_SERVICE, Template
 from rosterd.config.template_types import Loops, Separated, Variables, pickled
 from rosterd.config.template_variables import finished
@@ -78,7 +79,13 @@ class Renderer:
         """What the process has of the last request, if that was for a frame or its lines."""
 
     async def revision(self, settings: Settings, template: Template) -> ConfigRevision:
-        """Combine settings and template. Raises `TemplateError` if the template cannot be rendered with them."""
+        """Combine settings and template.
+
+        Raises:
+            TemplateError: the template cannot be rendered with the settings.
+            SettingsError: a service lacks the route or the address that this template needs.
+        """
+        check_routes(template, settings)
         dns_servers = await _dns_servers(settings)
         work = SERVERS_PER_SERVICE * len(settings.services)
         trial = await in_thread(work, partial(trial_of, settings, dns_servers))
@@ -93,7 +100,7 @@ class Renderer:
 
     async def configuration(self, revision: ConfigRevision, variables: Variables) -> str:
         (text,) = await self.texts(revision.template, [variables])
-        return finished(text, revision.without_servers.proxy)
+        return finished(text, revision.without_servers.proxy, variables.structure)
 
     async def separated(self, revision: ConfigRevision, variables: Variables, loops: Loops) -> Separated:
         return Separated(*await self.texts(revision.template, [variables], loops=loops))

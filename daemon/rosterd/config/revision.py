@@ -11,6 +11,7 @@ from rosterd.config.template import Template
 from rosterd.config.template_rules import broken_rules, rule_samples
 from rosterd.config.template_types import Variables
 from rosterd.config.template_variables import (
+    PROBE,
     Trial,
     finished,
     related,
@@ -29,7 +30,10 @@ from rosterd.policy import Own, TemplateServers
 from rosterd.policy.candidates import Ports
 from rosterd.policy.check_interval import paced
 from rosterd.proxy.config_text.host_map import with_hosts
+from rosterd.proxy.config_text.lines import section_texts
+from rosterd.proxy.config_text.node_comments import node_comments
 from rosterd.proxy.config_text.parser import ConfigParser, ParsedSection, frame_digest, with_factors
+from rosterd.proxy.config_text.start_requirements import read_needs
 from rosterd.services.blocks import DeclaredService
 from rosterd.services.canaries import stand_ins
 from rosterd.services.rule_sets import Rulebook
@@ -112,13 +116,14 @@ class ConfigRevision:
 
     @classmethod
     def of(
-        cls, settings: Settings, template: Template, texts: Iterable[str], dns_servers: tuple[str, ...] = ()
+        cls, settings: Settings, template: Template, texts: Sequence[str], dns_servers: tuple[str, ...] = ()
     ) -> ConfigRevision:
         """Combine settings and template; `texts` are the template's output for `trial_of(settings, dns_servers)`.
 
-        Raises `TemplateError` if the text has no line with its structure.
+        Raises `TemplateError` if the text is no configuration, or HAProxy would not show its structure.
         """
-        trial, services = Trial(*(finished(text, settings.proxy) for text in texts)), settings.trial_services
+        _check_is_configuration(template, texts[0])
+        trial, services = Trial(*(finished(text, settings.proxy, PROBE) for text in texts)), settings.trial_services
         structure = structure_digest(template, trial)
         check_access_rules(template, settings, trial.empty)
         empty, sampled = trial.empty_sections, trial.sampled_sections
@@ -128,7 +133,7 @@ class ConfigRevision:
             settings,
             template,
             structure,
-            binds=frozenset(settings.binds()),
+            binds=frozenset((*settings.binds(), *_own_binds(template, trial.empty))),
             broken_rules=broken,
             section_names=frozenset(each.head.name for each in empty) - {""},
             may_name_balancers=template.may_name_balancers,
@@ -227,7 +232,8 @@ class ConfigRevision:
         The structure gets a second digest, of the actual frame: a template may write lines that depend on the
         servers, which the sample servers do not reveal.
         """
-        config = self.with_comments(finished(config, self.without_servers.proxy), backends)
+        config = self.with_comments(finished(config, self.without_servers.proxy, self.structure), backends)
+        config += self.node_comments(backends)
         contents = _PARSER.contents(config, _names(backends))
         structure = f"{self.structure}{JOINT}{frame_digest(contents)}"
         # The config is rendered once: the revision's digest in it is replaced by the complete structure.
@@ -239,6 +245,10 @@ class ConfigRevision:
         path = str(self.without_servers.proxy.hosts_file)
         config = with_hosts(config, path, self.services, self.table.fences, self.in_maintenance, self.steering.entries)
         return with_factors(config, backends)
+
+    def node_comments(self, backends: Iterable[Backend]) -> str:
+        """Return the last lines of the configuration, which keep `server.node` for a template that uses it."""
+        return node_comments(backends) if self.template.uses_nodes else ""
 
     def listens_at(self, addresses: frozenset[Address]) -> Own:
         """Return where the balancer, which has these addresses, listens itself, so that no member can serve there."""
@@ -259,6 +269,21 @@ def template_servers_in(*revisions: ConfigRevision) -> dict[str, dict[str, int |
         for service, servers in revision.template_servers.items():
             found.setdefault(service, {}).update(servers)
     return found
+
+
+def _check_is_configuration(template: Template, text: str) -> None:
+    """Raise `TemplateError` for an empty or cut-off file, which the lines that rosterd adds would make valid."""
+    if PROBE not in text and not any(section.head.has_servers for _, section in section_texts(text)):
+        raise TemplateError(f"{template.label}: has no `backend` or `listen` section: write one for each service")
+
+
+def _own_binds(template: Template, text: str) -> Iterator[Endpoint]:
+    """Yield where a template listens that routes by itself. The settings do not have these addresses."""
+    if template.uses_routes:
+        return
+    for listener in read_needs(text).listeners:
+        if listener.transport == "tcp":
+            yield from listener.endpoints
 
 
 def _check_requests(services: Iterable[ServiceSettings], sampled: Iterable[ParsedSection]) -> Mapping[str, str]:

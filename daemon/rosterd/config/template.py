@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
+from functools import lru_cache
 
 SHIPPED_PREFIX = "rosterd:"
 """Begins the name of each file that came with this version: the shipped template and its fragments."""
@@ -27,8 +28,14 @@ _COMMENT = re.compile(r"\{#.*?#\}|^ *#[^{\n]*$", re.DOTALL | re.MULTILINE)
 """A comment of Jinja, or one of HAProxy without a tag."""
 _BALANCERS = re.compile(r"\bbalancers?\b")
 _INCLUDES = re.compile(r"\{%[-+]?\s*(?:include|import|from|extends)\b")
-_INCLUDES_SHIPPED = re.compile(rf'(?m)^\{{% (?:include|from|extends) "({SHIPPED_PREFIX}[a-z]+)" (?:%\}}|import )')
+_INCLUDES_SHIPPED = re.compile(rf'(?m)^\{{% (?:include|from|extends) "({SHIPPED_PREFIX}[a-z-]+)" (?:%\}}|import )')
 _JINJA_COMMENT = re.compile(r"(?ms)^\{#.*?#\}")
+_TAG = re.compile(r"(?s)\{#.*?(?:#\}|\Z)|(\{\{.*?(?:\}\}|\Z)|\{%.*?(?:%\}|\Z))")
+"""A comment of Jinja, or in the group an expression or a statement."""
+_SERVICE_BY_NAME = re.compile(r"""\bservices(?:\[["'][^"']*["']\]|\.\w+)""")
+_ROUTES = re.compile(r"\b(?:hosts_file|routes|default_service|hosts|paths)\b")
+_BINDS = re.compile(r"(?<!tls\.)\bbind\b")
+_NODES = re.compile(r"\bnode\b")
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +80,28 @@ class Template:
         """False if the template does not use the variables for balancers, which then need not be tracked."""
         sources = (self.source, *(part.source for part in self.parts))
         return any(_BALANCERS.search(_COMMENT.sub("", source)) for source in sources if "balancer" in source)
+
+    @property
+    def uses_routes(self) -> bool:
+        """True if the settings decide which HTTP service a request reaches, and not the template's own rules."""
+        return _has_in_tags(self, _ROUTES)
+
+    @property
+    def uses_binds(self) -> bool:
+        """True if the settings decide where a TCP service listens."""
+        return _has_in_tags(self, _BINDS)
+
+    @property
+    def uses_nodes(self) -> bool:
+        return _has_in_tags(self, _NODES)
+
+
+@lru_cache(maxsize=9)  # three questions about the applied template, the last good one and a candidate
+def _has_in_tags(template: Template, words: re.Pattern[str]) -> bool:
+    """Return whether Jinja code has one of these words. HAProxy's lines and the names of services do not count."""
+    sources = (template.source, *(part.source for part in template.parts))
+    tags = (tag for source in sources if words.search(source) for tag in _TAG.findall(source))
+    return any(words.search(_SERVICE_BY_NAME.sub("", tag)) for tag in tags)
 
 
 def plain_includes(source: str) -> tuple[str, ...] | None:

@@ -21,7 +21,7 @@ from types import CodeType, TracebackType
 from typing import Any, NamedTuple, TypeAlias
 from weakref import WeakValueDictionary
 
-from jinja2 import BaseLoader, Environment, StrictUndefined, TemplateNotFound, TemplateSyntaxError, nodes
+from jinja2 import BaseLoader, Environment, StrictUndefined, TemplateNotFound, TemplateSyntaxError, Undefined, nodes
 from jinja2 import Template as CompiledTemplate
 from jinja2 import TemplateError as JinjaError
 from jinja2.exceptions import SecurityError
@@ -68,17 +68,32 @@ class Sandbox(SandboxedEnvironment):
                 return getattr(obj, attribute)
             except AttributeError:
                 pass
+        if _are_services(obj) and not hasattr(obj, attribute):
+            return self._service_named(attribute, obj)
         return super().getattr(obj, attribute)
 
     def getitem(self, obj: Any, argument: Any) -> Any:  # noqa: ANN401  Jinja's signature
         """Filters such as `selectattr` come this way, for each service."""
         if type(obj) is ServiceView and type(argument) is str:
             return self.getattr(obj, argument)
+        if type(argument) is str and _are_services(obj):
+            return self._service_named(argument, obj)
         return super().getitem(obj, argument)
+
+    def _service_named(self, name: str, services: tuple[ServiceView, ...]) -> ServiceView | Undefined:
+        for service in services:
+            if service.name == name:
+                return service
+        names = ", ".join(service.name for service in services if service.source == "settings") or "none"
+        return self.undefined(f"there is no service {name!r}; the settings have {names}")
 
     def prepare(self, template: Template, trees: Trees) -> dict[str, list[Rewrite]]:  # noqa: ARG002  for subclasses
         """Return the rewrites that each of a template's files gets before it is compiled."""
         return {name: [] for name in trees}
+
+
+def _are_services(value: object) -> bool:
+    return type(value) is tuple and bool(value) and type(value[0]) is ServiceView
 
 
 _PARSER = Sandbox()

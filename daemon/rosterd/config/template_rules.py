@@ -6,7 +6,7 @@ Pure. The template is rendered without servers and with samples of every kind, a
   other.
 - A server line has the member's name, address and port, `id` and `weight`; weight 0 for a drain, `disabled` for
   maintenance. These values are compared with HAProxy: a line with other values would cause reloads without end.
-- HAProxy's section `global` has the runtime socket with `level admin`.
+- A line of the template for the runtime socket has `level admin`.
 - With certificates in the settings, HAProxy serves HTTPS with them.
 - The servers of a service with `prefer`, `slow_start_s` or `error_limit` have no agent check: both set weights.
 - With `proxy.keep_counters`, HAProxy reads the file with its counters.
@@ -58,7 +58,7 @@ class BrokenRule:
     @property
     def key(self) -> str:
         """Identifies the rule: a line that breaks it with several samples is reported once."""
-        return self.remedy if self.line else self.what
+        return self.remedy if self.line else f"{self.what}: {self.remedy}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,8 +149,6 @@ def _samples(service: str) -> Iterator[Server]:
 def _of_socket(text: _Text, proxy: ProxySettings) -> Iterator[BrokenRule]:
     remedy = "write `stats socket {{ proxy.runtime_socket }} mode 660 level admin expose-fd listeners`"
     ours = [line for line in text.sockets if line.words[2].removeprefix("unix@") == str(proxy.runtime_socket)]
-    if not ours and not any("$" in line.text or line.is_conditional for line in text.sockets):
-        yield BrokenRule("section global has no runtime socket, by which rosterd controls HAProxy", remedy)
     for line in ours:
         if "admin" not in line.values("level"):
             yield BrokenRule("the runtime socket lacks `level admin`", remedy, line.number, line.text)
@@ -220,7 +218,7 @@ def _of_service(service: _Service, first_lines: Iterable[int]) -> Iterator[Broke
         return
     lines = _read(zip(first_lines, service.sections, strict=False)).servers
     servers = tuple(_samples(service.name))
-    yield from _of_names(servers, lines, service.static)
+    yield from _of_names(service.name, servers, lines, service.static)
     for server in servers:
         for line in lines:
             if line.name == server.name:
@@ -236,7 +234,9 @@ _BREAKS_RULES = Recent[_Service, bool](lambda service: any(_of_service(service, 
 """After an edit, only the services whose text has changed are read."""
 
 
-def _of_names(servers: Iterable[Server], lines: list[_Line], own: Collection[str]) -> Iterator[BrokenRule]:
+def _of_names(
+    service: str, servers: Iterable[Server], lines: list[_Line], own: Collection[str]
+) -> Iterator[BrokenRule]:
     """Yield the servers without a line, or with several; `own` are the names in the text without members."""
     names = {server.name for server in servers}
     missing = [server for server in servers if all(line.name != server.name for line in lines)]
@@ -250,7 +250,9 @@ def _of_names(servers: Iterable[Server], lines: list[_Line], own: Collection[str
         )
     if missing and not strange and not any("$" in line.name for line in lines):
         what = f"a server has no line (state {missing[0].state.value}, address {missing[0].address})"
-        yield BrokenRule(what, "write one for each of `service.servers`, whatever its state and address")
+        loop = f'{{% for server in services["{service}"].servers %}}'
+        remedy = f"write `{{{{ server.line }}}}` in the loop `{loop}`, whatever the server's state and address"
+        yield BrokenRule(what, remedy)
     for server in servers:
         found = [line for line in lines if line.name == server.name and not line.is_conditional]
         for line in found[1:]:
@@ -281,6 +283,10 @@ def _of_option(line: _Line, server: Server, option: str, wanted: int, expression
         yield BrokenRule(f"a server line has no `{option}`", remedy, line.number, line.text)
     elif str(wanted) != values[-1] and "$" not in "".join(values):
         what = f"a server line has {option} {values[-1]} instead of {wanted} (state {server.state.value})"
+        if values[-2:-1] == [str(wanted)]:  # as behind `server.line`
+            remedy = f"remove `{option} {values[-1]}`"
+            if option == "weight":
+                remedy += ", and set `weight` in the service's settings or as a member's tag"
         yield BrokenRule(what, remedy, line.number, line.text)
 
 

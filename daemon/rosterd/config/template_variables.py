@@ -33,6 +33,7 @@ from rosterd.model.memo import once_for_each
 from rosterd.model.running import WAIT_SERVER_ID
 from rosterd.paths import ACME_MAP, CERTIFICATES, DEFAULT_CERTIFICATE
 from rosterd.policy.rules import RING_POSITIONS, free_id
+from rosterd.proxy.config_text.control_lines import with_description, with_runtime_socket
 from rosterd.proxy.config_text.lines import section_texts
 from rosterd.proxy.config_text.parser import ConfigParser, ParsedSection, dynamic_backends
 from rosterd.proxy.config_text.state_file import with_server_state
@@ -156,7 +157,8 @@ def structure_digest(template: Template, trial: Trial) -> str:
     if not _passes_on(PROBE, trial.empty):
         raise TemplateError(
             f"{template.label}: lacks the line `description rosterd:{{{{ structure }}}}` in its section global, "
-            "without another `description` below it, by which rosterd knows what HAProxy runs"
+            "without another `description` below it, by which rosterd knows what HAProxy runs: "
+            "remove each `description` there, and rosterd adds its own"
         )
     # Editing a comment of the template is a way to get a reload, for instance after a change of a Lua script.
     digest = blake2b(_haproxy_comments(template).encode("utf-8", "surrogateescape"), digest_size=8)
@@ -202,8 +204,10 @@ def with_servers(without: Variables, backends: Iterable[Backend]) -> Variables:
     return replace(without, services=tuple(services))
 
 
-def finished(text: str, proxy: ProxySettings | ProxyView) -> str:
-    """Return the configuration: the template's text with the lines that keep the servers' health over a reload."""
+def finished(text: str, proxy: ProxySettings | ProxyView, structure: str) -> str:
+    """Return the configuration: the template's text with the lines that rosterd needs, where they are missing."""
+    text = with_runtime_socket(text, str(proxy.runtime_socket), proxy.group)
+    text = with_description(text, structure)
     return with_server_state(text, str(proxy.server_state_file))
 
 

@@ -39,6 +39,21 @@ class Server:
     weight: int
     state: AdminState
     tags: Mapping[str, str] = field(default_factory=lambda: NO_TAGS, hash=False)
+    node_tag: str = ""
+    """The member's tag `node`, if that differs from its name."""
+
+    @property
+    def node(self) -> str:
+        """The name of the machine or container, which stays the same when its agent restarts."""
+        return self.node_tag or self.name
+
+    @property
+    def line(self) -> str:
+        """The start of its `server` line, with all that rosterd manages. A template adds the other options."""
+        host = f"[{self.address}]" if self.address.version == 6 else self.address
+        weight = 0 if self.state is AdminState.DRAIN else self.weight
+        line = f"server {self.name} {host}:{self.port} id {self.id} weight {weight}"
+        return f"{line} disabled" if self.state is AdminState.MAINT else line
 
     @property
     def endpoint(self) -> tuple[Address, int]:
@@ -53,7 +68,7 @@ class Server:
         """Return the server with another weight; itself if it has that. Called for thousands of servers at once."""
         if weight == self.weight:
             return self
-        return Server(self.name, self.id, self.address, self.port, weight, self.state, self.tags)
+        return Server(self.name, self.id, self.address, self.port, weight, self.state, self.tags, self.node_tag)
 
 
 @dataclass(frozen=True)

@@ -200,11 +200,17 @@ def _held_line(subject: Member | Quarantined | None, service: ServiceSettings, l
 
 
 def _with_tags(line: Server, subject: Member | Quarantined | None, service: ServiceSettings) -> Server:
-    """Add the member's template tags, which a line inherited from HAProxy lacks."""
+    """Add the member's template tags and node, which a line inherited from HAProxy lacks."""
     if not isinstance(subject, Member):
         return line
-    tags = template_tags(subject.tags, service.tags)
-    return line if tags == line.tags else replace(line, tags=tags)
+    tags, node_tag = template_tags(subject.tags, service.tags), _node_tag(subject)
+    if (tags, node_tag) == (line.tags, line.node_tag):
+        return line
+    return replace(line, tags=tags, node_tag=node_tag)
+
+
+def _node_tag(member: Member) -> str:
+    return "" if member.node == member.name else member.node
 
 
 def _as_last(server: Server, line: Server | None, hold: Held) -> Candidate | None:
@@ -218,10 +224,10 @@ def _line(member: Member, service: ServiceSettings, line: Server | None, ports: 
     """Return the server line that the member's tags give; the same object if nothing has changed."""
     tags = member.tags_for(service.name, service.declared_as)
     port, shown = ports.port_of(member, service), template_tags(member.tags, service.tags)
-    values = member.address, port, _weight(tags, service), tags.state, shown
+    values = member.address, port, _weight(tags, service), tags.state, shown, _node_tag(member)
     if line is None:
         return Server(member.name, 0, *values)  # `rules.with_ids` assigns the id
-    if (line.address, line.port, line.weight, line.state, line.tags) == values:
+    if (line.address, line.port, line.weight, line.state, line.tags, line.node_tag) == values:
         return line
     return Server(member.name, line.id, *values)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Container, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Address, IPv6Address
 from itertools import repeat
 from typing import Final, TypeAlias
@@ -192,6 +192,16 @@ def inherited_lines(
             if server.address is not None and server.name not in template_servers.get(service.name, {})
         }
         for service in services
+    }
+
+
+def with_nodes(lines: ServersByBackend, nodes: Mapping[str, str]) -> ServersByBackend:
+    """Return inherited lines with their nodes, which HAProxy does not know; `nodes` has them by server."""
+    if not nodes:
+        return lines
+    return {
+        service: {name: replace(server, node_tag=nodes.get(name, "")) for name, server in servers.items()}
+        for service, servers in lines.items()
     }
 
 

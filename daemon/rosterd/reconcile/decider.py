@@ -21,7 +21,8 @@ from rosterd.model import Address, AdminState, Backend, Change, Desired, Running
 from rosterd.model.fingerprint import Generation, of_desired
 from rosterd.policy import Decision, Held, PolicyInput, ServersByBackend, TemplateServers, end_of, inherited_lines
 from rosterd.policy.check_interval import Pacer
-from rosterd.policy.inputs import EndpointHistory, StaticEndpoints, serving_static
+from rosterd.policy.inputs import EndpointHistory, StaticEndpoints, serving_static, with_nodes
+from rosterd.proxy.config_text.node_comments import nodes_in
 from rosterd.proxy.config_text.parser import factors_in
 from rosterd.reconcile.decision_events import log_check_intervals, log_decision, log_stray_states
 from rosterd.reconcile.planning.outcome import Goal, Outcome, next_decision
@@ -162,9 +163,10 @@ class Decider:
         self._membership.inherit(names, now)
         return len(names)
 
-    def inherit_check_intervals(self, text: str | None) -> None:
-        """Start with the check intervals of the file, so that a restart causes no reload."""
+    def inherit_from_file(self, text: str | None) -> None:
+        """Start with the check intervals and the nodes of the file, so that a restart causes no reload."""
         self._last_backends = factors_in(text or "")
+        self.served = with_nodes(self.served, nodes_in(text or ""))
 
     async def take_members(self, now: float) -> tuple[Change, ...]:
         """Update the member table from the agent's newest reply; returns the changes."""

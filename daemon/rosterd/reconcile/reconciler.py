@@ -294,7 +294,7 @@ class Reconciler:
         if self.decider.decision is None and not self._knows_enough(now):
             return None
         if self.decider.outcome is None:
-            self.decider.inherit_check_intervals(self.config_updater.config_on_disk())
+            self.decider.inherit_from_file(self.config_updater.config_on_disk())
         self._journal.members_changed(await self.decider.take_members(now))
         if await self._update_services(now):
             self._journal.members_changed(await self.decider.take_members(now))  # tags for a new service count now

@@ -93,6 +93,28 @@ class Router:
         ]
 
 
+def missing_routes(services: Sequence[ServiceSettings]) -> Iterator[str]:
+    """Yield a problem for each HTTP service that takes every request, as an earlier one does."""
+    first = None
+    for number, service in enumerate(services):
+        if DEFAULT not in routes_of(service):
+            continue
+        if first is None:
+            first = service
+        else:
+            yield (
+                f"services[{number}]: {first.name} and {service.name} both take every request: "
+                "give one of them hosts, paths or canary_of"
+            )
+
+
+def missing_binds(services: Sequence[ServiceSettings]) -> Iterator[str]:
+    """Yield a problem for each TCP service without an address."""
+    for number, service in enumerate(services):
+        if service.mode == "tcp" and service.bind is None:
+            yield f"services[{number}].bind: a TCP service needs one, such as :5432"
+
+
 def route_problems(services: Sequence[ServiceSettings]) -> Iterator[str]:
     """Yield each route that is given twice and each canary that cannot work, with key and remedy."""
     owners: dict[Route, str] = {}
@@ -100,12 +122,7 @@ def route_problems(services: Sequence[ServiceSettings]) -> Iterator[str]:
         for route in routes_of(service):
             if route not in owners:
                 owners[route] = service.name
-            elif route == DEFAULT:
-                yield (
-                    f"services[{number}]: {owners[route]} and {service.name} both take every request: "
-                    "give one of them hosts, paths or canary_of"
-                )
-            else:
+            elif route != DEFAULT:
                 yield (
                     f"services[{number}].{'paths' if route.path else 'hosts'}: {route} already leads to "
                     f"{owners[route]}: remove it from one place, or give {service.name} other hosts or paths"

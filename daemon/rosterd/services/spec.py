@@ -326,9 +326,8 @@ class ServiceSettings(Section):
     )
     bind: Annotated[Bind | None, READABLE, SINGULAR] = Field(
         None,
-        validate_default=True,
         description="Addresses that accept the clients of a TCP service, [address]:port, separated by commas; "
-        "required with mode tcp",
+        "required with mode tcp, unless a custom template has its own `bind` lines",
     )
     static_servers: Annotated[StaticServers, HONOURED, SINGULAR] = ()
     match: Annotated[Mapping[_MatchText, _MatchText], SINGULAR] = Field(
@@ -543,10 +542,7 @@ class ServiceSettings(Section):
     @field_validator("bind")
     @classmethod
     def _fit_bind(cls, bind: str | None, info: ValidationInfo) -> str | None:
-        mode = info.data.get("mode")
-        if mode == "tcp" and bind is None:
-            raise ValueError("a TCP service needs one, such as :5432")
-        if mode == "http" and bind is not None:
+        if info.data.get("mode") == "http" and bind is not None:
             raise ValueError("is for mode tcp; HTTP services share proxy.http_bind, and hosts separates them")
         return bind
 

@@ -61,9 +61,9 @@ class TestBlueprint:
         with pytest.raises(TemplateError, match=r"t\.j2:1: 'nonsense' is undefined"):
             blueprint("{{ nonsense }}")
 
-    def test_template_without_the_line_for_the_structure_is_an_error(self) -> None:
+    def test_template_that_is_cut_off_is_an_error(self) -> None:
         """The error names the template."""
-        with pytest.raises(TemplateError, match=r"^t\.j2: lacks the line `description rosterd:"):
+        with pytest.raises(TemplateError, match=r"^t\.j2: has no `backend` or `listen` section"):
             blueprint_of(Settings(), compile_template("global\n", "t.j2"))
 
     def test_services_that_track_another_service_are_read_from_the_template(self) -> None:

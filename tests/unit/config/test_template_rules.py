@@ -81,7 +81,7 @@ def test_runtime_port_is_not_opened_by_a_template_of_an_older_version() -> None:
     """The daemon listens on the port instead."""
     source = "{% if proxy.runtime_bind %}stats socket {{ proxy.runtime_bind }} level admin{% endif %}"
     proxy = PROXY.model_copy(update={"runtime_bind": "127.0.0.1:9999"})
-    assert render(compile_template(source, "t.j2"), "s", proxy, (), ()) == ""
+    assert "9999" not in render(compile_template(source, "t.j2"), "s", proxy, (), ())
 
 
 @pytest.mark.parametrize(
@@ -124,27 +124,24 @@ def test_runtime_port_is_not_opened_by_a_template_of_an_older_version() -> None:
             "t.j2:7: a server line has id 1 instead of 1001 (state ready): ",
         ),
         ("level admin ", "", "t.j2:3: the runtime socket lacks `level admin`: write `stats socket"),
-        (
-            SOCKET,
-            "",
-            "t.j2: section global has no runtime socket, by which rosterd controls HAProxy: write `stats",
-        ),
-        ("{{ proxy.runtime_socket }}", "/run/other.sock", "t.j2: section global has no runtime socket"),
         ("{{ service.name }}\n", "{{ service.name }}s\n", "t.j2: service nodes has no section: write `backend {{ serv"),
         (LINE, LINE + LINE, "t.j2: a server has a second line: write one for each server (line 9 of the text"),
         (
             "in service.servers %}",
             "in service.servers if server.state.value == 'ready' %}",
-            "t.j2: a server has no line (state drain, address 192.0.2.12): write one for each of",
+            "t.j2: a server has no line (state drain, address 192.0.2.12): write `{{ server.line }}`",
         ),
-        (LINE, "", "t.j2: a server has no line (state ready, address 192.0.2.11): write one for each of"),
+        (LINE, "", "t.j2: a server has no line (state ready, address 192.0.2.11): write `{{ server.line }}`"),
         (
             "in service.servers %}",
             "in service.servers if server.weight not in (211, 53) %}",
-            "t.j2: a server has no line (state ready, address 2001:db8::11): write one for each of",
+            "t.j2: a server has no line (state ready, address 2001:db8::11): write `{{ server.line }}`",
         ),
-        (SOCKET, f"frontend f\n{SOCKET}", "t.j2: section global has no runtime socket"),
-        (SOCKET, "    log ${LOG} local0\n", "t.j2: section global has no runtime socket"),
+        (
+            LINE,
+            "    {{ server.line }} weight 5\n",
+            "t.j2:7: a server line has weight 5 instead of 37 (state ready): remove",
+        ),
         (
             "in service.servers %}",
             "in services[0].servers %}",
@@ -159,7 +156,7 @@ def test_broken_rule_is_reported_with_its_line_and_a_remedy(old: str, new: str, 
     sentences = broken(GOOD.replace(old, new))
     found = [sentence for sentence in sentences if sentence.startswith(expected)]
     assert found, "\n".join(sentences)
-    is_missing = any(words in expected for words in ("has no runtime socket", "has no section", "has no line"))
+    is_missing = any(words in expected for words in ("has no section", "has no line"))
     assert all((" of the text with sample servers: " in sentence) is not is_missing for sentence in found)
 
 

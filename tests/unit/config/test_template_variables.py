@@ -247,18 +247,18 @@ class TestErrors:
     def test_block_tags_leave_no_blank_lines(self) -> None:
         """Their indentation and their line end are removed."""
         source = "defaults\n    {% if true %}\n    maxconn 9\n    {% endif %}\n"
-        assert render(compile_template(source, "t.j2"), "digest", PROXY, (NODES,), ()) == "defaults\n    maxconn 9\n"
+        assert text_of(source) == text_of("") + "defaults\n    maxconn 9\n"
 
     def test_missing_file_is_allowed_in_a_list_and_with_ignore_missing(self) -> None:
         """Jinja includes the first file that exists, or nothing."""
         source = "{% include ['a.j2', 'b.j2'] %}{% include 'c.j2' ignore missing %}"
         template = compile_template(source, "t.j2", [Part("b.j2", "b", "b.j2")])
-        assert render(template, "digest", PROXY, (NODES,), ()) == "b"
+        assert render(template, "digest", PROXY, (NODES,), ()) == text_of("b")
 
     def test_mistake_in_a_server_line_is_found_without_servers(self) -> None:
         """The digest is made with sample servers, so no blueprint is made from such a template."""
         source = "{% for server in services[0].servers %}\n{{ server.nonsense }}\n{% endfor %}"
-        assert text_of(source) == ""
+        assert text_of(source) == text_of("")
         with pytest.raises(TemplateError, match=r"t\.j2:3: .*nonsense"):
             digest_of(source)
 
@@ -381,17 +381,12 @@ class TestDigest:
     @pytest.mark.parametrize(
         "source",
         [
-            "global\n",
-            "description {{ structure }}\n",
-            "# description rosterd:{{ structure }}\n",
             "description rosterd:{{ structure }} and more\n",
-            "{% if services[0].servers %}description rosterd:{{ structure }}{% endif %}\n",
-            "frontend web\n    description rosterd:{{ structure }}\n",
             "global\n    description rosterd:{{ structure }}\n    description web\n",
             "global\n    description rosterd:{{ structure }}\nbackend web\nglobal\n    description web\n",
         ],
     )
-    def test_template_without_the_line_for_the_digest_is_an_error(self, source: str) -> None:
+    def test_line_for_the_digest_that_haproxy_would_not_show_is_an_error(self, source: str) -> None:
         """HAProxy could never show that it runs the desired configuration, and would be reloaded forever."""
         with pytest.raises(TemplateError, match=r"^t\.j2: lacks the line `description rosterd:{{ structure }}`"):
             structure_digest(compile_template(source, "t.j2"), PROXY, (NODES,))

@@ -137,7 +137,7 @@ async def test_files_are_read_again_when_the_operator_asks(loop: Loop, manager: 
     await loop.turns(1)
     assert received(manager) == ["READY=1"]
     # The loop's template is shorter than the rules for templates allow.
-    assert "stats socket" in loop.report().revision_error
+    assert "is not `disabled`" in loop.report().revision_error
 
 
 async def test_silent_haproxy_delays_the_first_decision_for_a_bounded_time(tmp_path: Path) -> None:

@@ -42,7 +42,6 @@ def test_bad_prefix_is_rejected(path):
     [
         ([SHOP | {"paths": ["/a"]}, {"name": "b", "paths": ["/a/"]}], "[1].paths: path /a already leads to shop"),
         ([SHOP | {"hosts": ["x"]}, {"name": "b", "hosts": ["X"], "paths": ["/"]}], "[1].hosts: host x already"),
-        ([SHOP, {"name": "b", "paths": ["/"]}], "shop and b both take every request"),
         ([SHOP | {"strip_path": True}], "has no prefix to remove"),
         ([SHOP | TCP | {"paths": ["/a"]}], "are for mode http"),
         ([SHOP | {"canary_percent": 0}], "is for a canary"),

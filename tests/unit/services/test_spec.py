@@ -47,7 +47,6 @@ class TestMistakes:
     @pytest.mark.parametrize(
         ("keys", "problems"),
         [
-            ("mode = 'tcp'", ["bind: a TCP service needs one, such as :5432"]),
             (
                 "bind = ':81'",
                 ["bind: is for mode tcp; HTTP services share proxy.http_bind, and hosts separates them"],
@@ -101,7 +100,6 @@ class TestMistakes:
             (
                 "mode = 'tcp'\nhosts = ['a']\ncheck = { method = 'GET', path = '/' }",
                 [
-                    "bind: a TCP service needs one, such as :5432",
                     "hosts: are for mode http: nothing else says which host is meant",
                     "check: a check with mode tcp has no method and no path: remove it, or change mode",
                 ],

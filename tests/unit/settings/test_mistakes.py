@@ -106,10 +106,6 @@ class TestMistakes:
                 "services: the name a is given twice: rename one",
             ),
             (
-                "[[services]]\nname = 'a'\n[[services]]\nname = 'b'",
-                "services[1]: a and b both take every request: give one of them hosts, paths or canary_of",
-            ),
-            (
                 "services = [{name = 'a', hosts = ['x']}, {name = 'a', hosts = ['X']}, {name = 'c'}]",
                 (
                     "services: the name a is given twice: rename one; services[1].hosts: host x already leads to a: "

@@ -16,6 +16,8 @@ MAX_LINE = 200
 _MADE = re.compile(r"\{%[-+]?\s*(?:if|for)\b.*\{%[-+]?\s*end(?:if|for)\b.*?%\}|\{\{.*?\}\}|\{%.*?%\}|\{#.*?#\}")
 """The parts of a line that the template engine replaces; a condition or loop within one line counts as one part."""
 
+_SERVER_LINE = re.compile(r"\{\{\s*\w+\.line\s*\}\}")
+
 _JOINED = ("{%-", "{{-")
 """The beginnings of a template line that continues the line above it."""
 
@@ -55,7 +57,7 @@ def template_line(line: str, template: str) -> int | None:
 def _patterns(sources: list[str]) -> Iterator[tuple[int, re.Pattern[str]]]:
     """Yield the number of each template line, with a pattern of the texts that it and the next line can become."""
     for number, (source, following) in enumerate(zip(sources, [*sources[1:], ""], strict=True), 1):
-        literals = _MADE.split(source.strip())
+        literals = _MADE.split(_SERVER_LINE.sub("server {{}} id {{}}", source.strip()))
         if source.lstrip().startswith(_JOINED) or sum(len(part.strip()) for part in literals) < _MIN_LITERAL:
             continue
         continues = ".*" if following.lstrip().startswith(_JOINED) else ""
