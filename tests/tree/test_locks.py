@@ -48,7 +48,7 @@ def direct() -> list[tuple[str, Requirement]]:
     extras = setup["options.extras_require"]
     build = tomllib.loads((TREE / "pyproject.toml").read_text(encoding="utf-8"))["build-system"]["requires"]
     asked = {
-        ("balancer", "dev"): setup["options"]["install_requires"],
+        ("balancer", "dev"): setup["options"]["install_requires"] + extras["dns"] + extras["notify"],
         ("balancer", "webapp", "dev"): extras["node"],
         ("webapp", "dev"): extras["webapp"],
         ("registrar", "dev"): extras["registrar"],

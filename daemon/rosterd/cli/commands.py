@@ -836,6 +836,21 @@ def reload(*, settings: Path | None, if_changed: bool, timeout: float) -> int:
     return reload.reload(settings, timeout, if_changed=if_changed)
 
 
+@app.listed(CONFIGURE, "Send a test message to each receiver.", click.Command)
+@_settings
+@_flag("--test", help="Send the message; this option is required")
+def notify(*, settings: Path | None, test: bool) -> int:
+    """Send one message to each receiver of `[notify]`, and fetch the heartbeat's URL once.
+
+    Exit code 1 unless each of them accepts it, and 3 if a URL is wrong or there is none.
+    """
+    if not test:
+        raise click.UsageError("add --test to send a test message; the daemon sends all others by itself")
+    from rosterd.cli import notify
+
+    return notify.send_test(settings)
+
+
 @app.listed(INCIDENTS, "Save the daemon's recent decisions to a file.", click.Command)
 @click.argument("file", type=_FILE_NAME)
 @_settings

@@ -11,7 +11,16 @@ depends on several keys; `load` reads them, and `wording` has the errors.
 
 from rosterd.services.doubts import doubtful_values
 from rosterd.services.spec import CheckSettings, ServiceSettings
-from rosterd.settings.load import ignored_variables, load, load_admin, load_hosts, load_serf, old_names, with_assignment
+from rosterd.settings.load import (
+    ignored_variables,
+    load,
+    load_admin,
+    load_hosts,
+    load_notify,
+    load_serf,
+    old_names,
+    with_assignment,
+)
 from rosterd.settings.schema import (
     NEEDS_RESTART,
     Settings,
@@ -56,6 +65,7 @@ __all__ = [
     "load",
     "load_admin",
     "load_hosts",
+    "load_notify",
     "load_serf",
     "max_hard_stop_s",
     "needs_restart",

@@ -22,6 +22,7 @@ from rosterd.paths import ENV_PREFIX, OVERRIDES_VARIABLE, SETTINGS_VARIABLE
 from rosterd.services.rule_sets import RuleSet
 from rosterd.services.spec import ServiceSettings
 from rosterd.settings.hosts import HostsSettings
+from rosterd.settings.notify import NotifySettings
 from rosterd.settings.overrides import Overrides, present_overrides
 from rosterd.settings.schema import Settings
 from rosterd.settings.sections import AdminSettings, PolicySettings, SerfSettings
@@ -51,7 +52,7 @@ class Mistakes:
 
     def _sentence(self, location: Location, error: ErrorDetails) -> str:
         location = self._as_given(location[:-2] if location[-1:] == ("[key]",) else location)
-        key = _written(location)
+        key = _without_urls(_written(location))
         text = reason_of(error, key) + (self._nearest(location) if error["type"] == "extra_forbidden" else "")
         places = ", ".join(self._places(location))
         return f"{key}{places and f' ({places})'}: {text}" if key else text
@@ -144,6 +145,11 @@ def _contains(content: Any, location: Location) -> bool:  # noqa: ANN401  what a
 
 def _written(location: Location) -> str:
     return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in location).lstrip(".")
+
+
+def _without_urls(text: str) -> str:
+    """Hide URLs, which may be secrets. TOML takes a list on a line of its own for the name of a section."""
+    return re.sub(r"\w+://\S+", "(a URL)", text)
 
 
 def _dotted(location: Location) -> str:
@@ -359,6 +365,11 @@ def load_hosts(path: Path | None) -> HostsSettings:
     return _load_section(path, "hosts", HostsSettings)
 
 
+def load_notify(path: Path | None) -> NotifySettings:
+    """Read the section `notify` in the same way."""
+    return _load_section(path, "notify", NotifySettings)
+
+
 def _load_section(path: Path | None, name: str, model: type[SectionT]) -> SectionT:
     files = _files(path)
     try:
@@ -391,7 +402,7 @@ def _read_toml(path: Path) -> dict[str, Any]:
     except UnicodeDecodeError as error:
         raise SettingsError((f"{path}: {not_utf8(error)}",)) from error
     except ValueError as error:  # also for a number that Python refuses
-        raise SettingsError((f"{path}: is not TOML: {error}",)) from error
+        raise SettingsError((f"{path}: is not TOML: {_without_urls(str(error))}",)) from error
     if problem := compat.version_error(content.pop("version", None)):
         raise SettingsError((f"{path}: {problem}",))
     return content

@@ -31,6 +31,7 @@ from rosterd.settings.named_rules import (
     samples_of_sets,
     with_named_rules,
 )
+from rosterd.settings.notify import NotifySettings
 from rosterd.settings.overrides import Overrides
 from rosterd.settings.sections import (
     AdminSettings,
@@ -60,6 +61,7 @@ class Settings(Section):
     policy: PolicySettings = PolicySettings()
     admin: AdminSettings = AdminSettings()
     log: LogSettings = LogSettings()
+    notify: NotifySettings = NotifySettings()
     rules: RuleSets = Field({})  # above the keys whose validators read it
     services: Annotated[tuple[_Service, ...], InheritsTlsNames, FewServices] = (ServiceSettings(name="nodes"),)
     declared: Annotated[Blocks, AfterValidator(blocks_with_named_rules)] = ()

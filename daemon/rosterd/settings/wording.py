@@ -1,6 +1,6 @@
 """Words pydantic's errors in the terms of a settings file, with the remedy. Pure.
 
-A text may be a secret, so only the items of lists are quoted.
+A text may be a secret, so only the items of lists are quoted, and no URL among them.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ def reason_of(error: ErrorDetails, key: str) -> str:
     if kind in _WORDS:
         return _for_shape(kind, key, given) or (_WORDS[kind].format(**context) if context else _WORDS[kind])
     text = error["msg"].removeprefix("Value error, ")
-    if key.endswith("]") and isinstance(given, str) and "," in given:
+    if key.endswith("]") and isinstance(given, str) and "," in given and "://" not in given:
         items = given[:200].replace(",", " ").split()
         return f"{text}; give each item its own quotes: {json.dumps(items, ensure_ascii=False)}"
     return text

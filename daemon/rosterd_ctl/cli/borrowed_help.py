@@ -19,6 +19,7 @@ _NOTES: Final = {
     "ready": "--service also takes the name of one of the project's sites in the Compose file.",
     "check": "These are the files that the balancer has. `rosterctl setup --dry-run` checks those on this machine.",
     "reload": "Every balancer reloads, one after the other, with the files that it has. `rosterctl setup` sends files.",
+    "notify": "Every balancer sends its own, with the settings that it has. `rosterctl setup` sends settings.",
     "record": "FILE is in the balancer's container. For a file on this machine, give `--save FILE` in its place.",
     "replay": "FILE is on this machine, unless the balancer's container has a file of that name.",
 }

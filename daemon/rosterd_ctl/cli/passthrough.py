@@ -36,6 +36,7 @@ BALANCER_COMMANDS: Final = {
     "plan": "Show what the balancer has yet to change in HAProxy.",
     "render": "Print HAProxy's configuration.",
     "reload": "Reload HAProxy now, with the files that it reads.",
+    "notify": "Send a test message to each receiver.",
     "acme": "Retry certificate orders, or copy the ACME account key.",
     "keys": "List or rotate the gossip keys.",
     "record": "Save the balancer's recent decisions.",

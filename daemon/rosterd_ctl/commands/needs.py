@@ -225,6 +225,7 @@ MAINTENANCE: Final = Needs(
 
 _REACH_ALL_BALANCERS: Final = ("drain", "maint", "ready", "watch", "forget", "keys")
 """--on only chooses the balancer that passes these on."""
+RUN_ON_EACH_BALANCER: Final = ("reload", "notify")
 _ARCHIVED: Final = "a balancer's key, certificates and sites, for all projects, and on no project's data"
 
 
@@ -232,7 +233,7 @@ def for_balancer_command(name: str) -> Needs:
     """Return the declaration of a command that a balancer carries out. With --on, it asks no other balancer."""
     if name in _REACH_ALL_BALANCERS:
         acts_on, follows = "the whole cluster, for all projects and on all balancers", [Option.ENV_FILE]
-    elif name == "reload":
+    elif name in RUN_ON_EACH_BALANCER:
         acts_on, follows = "whole balancers, with all their projects", [Option.ENV_FILE, Option.ON]
     else:
         acts_on, follows = "a whole balancer, with all its projects", [Option.ENV_FILE, Option.ON]

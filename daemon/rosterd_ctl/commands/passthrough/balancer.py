@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from rosterd_ctl.commands.passthrough import calls, recordings, reload
+from rosterd_ctl.commands.needs import RUN_ON_EACH_BALANCER
+from rosterd_ctl.commands.passthrough import calls, each_balancer, recordings
 from rosterd_ctl.commands.session import Session
 
 
@@ -13,8 +14,8 @@ def run_on_balancer(session: Session, name: str, arguments: Sequence[str], save:
     """Run a command of `rosterd`, and return its exit code. `save` is the file of `record --save`."""
     if name == "record":
         return recordings.record(session.balancer, arguments, save)
-    if name == "reload":
-        return reload.on_each_balancer(session, arguments)
+    if name in RUN_ON_EACH_BALANCER:
+        return each_balancer.run(session, [name, *arguments])
     if name == "replay":
         return recordings.replay(session.balancer, arguments)
     return calls.attached(session.balancer, [name, *arguments])

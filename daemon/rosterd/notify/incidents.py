@@ -1,0 +1,214 @@
+"""Decides which problems are news. Pure.
+
+- A problem is news once it has lasted `after_s`, and again if it gets worse. Its end is news after the same time.
+- A problem that comes back within `MEMORY_S` is the same incident. Its short spells add up, and its end has to outlast
+  its pauses so far. So flapping makes a few messages.
+- News waits for other news that is on its way, so that one cause makes one message.
+
+Durations are sums of the time between observations. The time of day is only shown, so setting the clock has no effect.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Final, TypeAlias
+
+MEMORY_S: Final = 900.0
+MAX_GROUP_WAIT_S: Final = 60.0
+PAUSES_BEFORE_END: Final = 3
+"""The end of an incident has to last this many times its longest pause."""
+
+FLAPPING_SPELLS: Final = 3
+"""From this many spells on, they add up to `after_s`."""
+PERSISTENT_SPELLS, PERSISTENT_S = 10, 1800.0
+"""So many spells over so long a time are news, however short each is."""
+
+FOUND_AGAIN_WITHIN_S: Final = 120.0
+"""A new daemon needs time to find some problems again, such as a degraded service."""
+
+Key: TypeAlias = tuple[str, str]
+"""The kind and the subject of a problem."""
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """A problem that fails `status --check`, in words that may leave the balancer. `severity` is that exit code."""
+
+    kind: str
+    subject: str
+    severity: int
+    text: str
+    remedy: str
+    is_symptom: bool = False
+    """It may end while its cause lasts, as when the servers of a lost host are removed."""
+    is_about_messages: bool = False
+
+    @property
+    def key(self) -> Key:
+        return self.kind, self.subject
+
+
+@dataclass(frozen=True, slots=True)
+class Notice:
+    """The news of one problem. Times are Unix time, and `spells` says how often the problem has appeared."""
+
+    finding: Finding
+    began_at: float
+    spells: int = 1
+    ended_at: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Observation:
+    """The problems at one moment, `elapsed_s` after the last observation."""
+
+    findings: Mapping[Key, Finding]
+    elapsed_s: float
+    time_of_day: float
+    is_complete: bool = True
+    """False if problems may be hidden, as those of services are while HAProxy does not respond."""
+
+
+@dataclass(frozen=True, slots=True)
+class Announcement:
+    """A problem that has been news, and whose end has not. Those of one message have the same `group`."""
+
+    notice: Notice
+    group: float
+
+
+@dataclass(frozen=True, slots=True)
+class Incident:
+    """The history of one problem: spells in which it is present, with pauses between them."""
+
+    latest: Notice
+    steady_s: float = 0.0
+    """The length of the current spell or pause."""
+    present_s: float = 0.0
+    age_s: float = 0.0
+    longest_pause_s: float = 0.0
+    has_lasted: bool = False
+    announced: Announcement | None = None
+    is_inherited: bool = False
+    """An earlier daemon has announced it, and this one has not seen it yet."""
+
+    @property
+    def is_present(self) -> bool:
+        return self.latest.ended_at is None
+
+
+@dataclass(frozen=True, slots=True)
+class Incidents:
+    by_key: Mapping[Key, Incident] = field(default_factory=dict)
+    waited_s: float = 0.0
+    """How long news has waited for other news."""
+
+    @property
+    def announced(self) -> tuple[Announcement, ...]:
+        return tuple(each.announced for each in self.by_key.values() if each.announced)
+
+
+def inherit(announced: Iterable[Announcement]) -> Incidents:
+    """Return the incidents with which a daemon goes on where the last one has stopped."""
+    inherited = (Incident(each.notice, has_lasted=True, announced=each, is_inherited=True) for each in announced)
+    return Incidents({each.latest.finding.key: each for each in inherited})
+
+
+def advance(before: Incidents, seen: Observation, after_s: float) -> tuple[Incidents, tuple[Notice, ...]]:
+    """Return the incidents after an observation, and the news to send now, as one message."""
+    incidents = _observed(before.by_key, seen, after_s)
+    raised = [key for key, each in incidents.items() if _is_new_or_worse(each)]
+    ended = _ended(incidents, after_s)
+    if not raised and not ended:
+        return Incidents(incidents), ()
+
+    may_wait_s = min(after_s, MAX_GROUP_WAIT_S) - before.waited_s
+    if any(0 < _news_in_s(each, after_s) <= may_wait_s for each in incidents.values()):
+        return Incidents(incidents, before.waited_s + seen.elapsed_s), ()
+
+    news = []
+    for key in raised:
+        notice = replace(incidents[key].latest, ended_at=None)
+        incidents[key] = replace(incidents[key], announced=Announcement(notice, group=seen.time_of_day))
+        news.append(notice)
+    for key in ended:
+        incidents[key] = replace(incidents[key], announced=None, has_lasted=False, present_s=0.0, age_s=0.0)
+        news.append(incidents[key].latest)
+    return Incidents(incidents), tuple(news)
+
+
+def _observed(before: Mapping[Key, Incident], seen: Observation, after_s: float) -> dict[Key, Incident]:
+    incidents = {}
+    for key, finding in seen.findings.items():
+        incident = (
+            _present(before[key], finding, seen) if key in before else Incident(Notice(finding, seen.time_of_day))
+        )
+        incidents[key] = replace(incident, has_lasted=incident.has_lasted or _has_lasted(incident, after_s))
+    for key, known in before.items():
+        if key in seen.findings:
+            continue
+        incident = _absent(known, seen) if seen.is_complete else known
+        if incident.has_lasted or incident.steady_s < MEMORY_S:
+            incidents[key] = incident
+    return incidents
+
+
+def _present(incident: Incident, finding: Finding, seen: Observation) -> Incident:
+    latest = replace(incident.latest, finding=finding, ended_at=None)
+    updated = replace(
+        incident,
+        latest=latest,
+        present_s=incident.present_s + seen.elapsed_s,
+        age_s=incident.age_s + seen.elapsed_s,
+        is_inherited=False,
+    )
+    if incident.is_present or (incident.is_inherited and incident.announced):
+        return replace(updated, steady_s=incident.steady_s + seen.elapsed_s)
+    # It has come back.
+    longest_pause_s = max(incident.longest_pause_s, incident.steady_s)
+    return replace(
+        updated, latest=replace(latest, spells=latest.spells + 1), steady_s=0.0, longest_pause_s=longest_pause_s
+    )
+
+
+def _absent(incident: Incident, seen: Observation) -> Incident:
+    incident = replace(incident, age_s=incident.age_s + seen.elapsed_s)
+    if incident.is_present:
+        return replace(incident, latest=replace(incident.latest, ended_at=seen.time_of_day), steady_s=0.0)
+    return replace(incident, steady_s=incident.steady_s + seen.elapsed_s)
+
+
+def _has_lasted(incident: Incident, after_s: float) -> bool:
+    spells = incident.latest.spells
+    adds_up = spells >= FLAPPING_SPELLS and incident.present_s >= after_s
+    persists = spells >= PERSISTENT_SPELLS and incident.age_s >= max(after_s, PERSISTENT_S)
+    return incident.steady_s >= after_s or adds_up or persists
+
+
+def _is_new_or_worse(incident: Incident) -> bool:
+    if incident.announced is None:
+        return incident.has_lasted
+    return incident.is_present and incident.latest.finding.severity > incident.announced.notice.finding.severity
+
+
+def _ended(incidents: Mapping[Key, Incident], after_s: float) -> list[Key]:
+    """Return the incidents whose end is news. That of a symptom waits for the causes in its message."""
+    announced = {key: each.announced for key, each in incidents.items() if each.announced}
+    over = {key for key in announced if not incidents[key].is_present and _news_in_s(incidents[key], after_s) <= 0}
+    symptoms = {key for key, each in announced.items() if each.notice.finding.is_symptom}
+    groups_with_cause = {announced[key].group for key in announced.keys() - over - symptoms}
+    held = {key for key in symptoms if announced[key].group in groups_with_cause}
+    return sorted(over - held)
+
+
+def _news_in_s(incident: Incident, after_s: float) -> float:
+    """Return the time until the current spell or pause becomes news; not above 0 if there is nothing to wait for."""
+    if incident.is_present:
+        return 0.0 if incident.has_lasted else after_s - incident.steady_s
+    if incident.announced is None:
+        return 0.0
+    if incident.is_inherited:
+        return max(after_s, FOUND_AGAIN_WITHIN_S) - incident.steady_s
+    outlasts_pauses_s = min(PAUSES_BEFORE_END * incident.longest_pause_s, MEMORY_S)
+    return max(after_s, outlasts_pauses_s) - incident.steady_s

@@ -1,0 +1,102 @@
+"""Words a message: plain text that fits a phone, with the worst problem first. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Final, Literal
+
+from rosterd.escaping import escaped
+from rosterd.notify.incidents import Notice
+
+CRITICAL: Final = 2
+MAX_TEXTS: Final = 3
+"""Further problems of one kind are only named."""
+MAX_TITLE, MAX_LINE = 120, 400
+
+_LOOKALIKES: Final = str.maketrans(
+    {
+        "@": "\N{FULLWIDTH COMMERCIAL AT}",
+        "<": "\N{FULLWIDTH LESS-THAN SIGN}",
+        ">": "\N{FULLWIDTH GREATER-THAN SIGN}",
+        "&": "\N{FULLWIDTH AMPERSAND}",
+        "[": "(",
+        "]": ")",
+    }
+)
+"""Chat services find mentions and links even in plain text: `@channel`, `<!here>`, `&#64;all`, `[text](url)`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    title: str
+    body: str
+    level: Literal["info", "success", "warning", "failure"]
+    """Apprise's type of message, which services show as a colour or an icon."""
+
+
+def trial_message(balancer: str) -> Message:
+    body = f"This is a test. The balancer {balancer} will send its problems here."
+    return Message(_inert(f"rosterd on {balancer}: test", MAX_TITLE), _inert(body, MAX_LINE), "info")
+
+
+def message_of(balancer: str, notices: Iterable[Notice]) -> Message:
+    """Return one message for all notices, with a paragraph for each kind of problem."""
+    ordered = sorted(notices, key=lambda each: (-each.finding.severity, each.finding.is_symptom, each.finding.key))
+    lasting = [each for each in ordered if each.ended_at is None]
+    ended = [each for each in ordered if each.ended_at is not None]
+    paragraphs = [*map(_lasting_lines, _by_kind(lasting)), *map(_ended_lines, _by_kind(ended))]
+    body = "\n\n".join("\n".join(_inert(line, MAX_LINE) for line in lines) for lines in paragraphs)
+
+    first, *others = lasting or ended
+    more = f", and {len(others)} more" if others else ""
+    subject = f" ({first.finding.subject})" if first.finding.subject else ""
+    title = _inert(f"rosterd on {balancer}: {_heading(first)}{subject}{more}", MAX_TITLE)
+    if not lasting:
+        return Message(title, body, "success")
+    return Message(title, body, "failure" if first.finding.severity == CRITICAL else "warning")
+
+
+def _by_kind(notices: Iterable[Notice]) -> Iterable[list[Notice]]:
+    kinds: dict[str, list[Notice]] = {}
+    for notice in notices:
+        kinds.setdefault(notice.finding.kind, []).append(notice)
+    return kinds.values()
+
+
+def _lasting_lines(alike: Sequence[Notice]) -> Iterator[str]:
+    yield f"{_heading(alike[0])}, since {_time(min(each.began_at for each in alike))}"
+    yield from _texts(alike, "-")
+    if (spells := max(each.spells for each in alike)) > 1:
+        yield f"It has appeared {spells} times. Its end is sent once it stays away."
+    yield f"Remedy: {alike[0].finding.remedy}"
+
+
+def _ended_lines(alike: Sequence[Notice]) -> Iterator[str]:
+    began_at = min(each.began_at for each in alike)
+    ended_at = max(each.ended_at or began_at for each in alike)
+    yield f"{_heading(alike[0])}, from {_time(began_at)} to {_time(ended_at)}"
+    yield from _texts(alike, "- was:")
+
+
+def _texts(alike: Sequence[Notice], bullet: str) -> Iterator[str]:
+    yield from (f"{bullet} {each.finding.text}" for each in alike[:MAX_TEXTS] if each.finding.text)
+    if rest := alike[MAX_TEXTS:]:
+        yield f"- and {len(rest)} more: {', '.join(each.finding.subject for each in rest)}"
+
+
+def _heading(notice: Notice) -> str:
+    if notice.ended_at is not None:
+        return f"ENDED: {notice.finding.kind}"
+    return f"{'CRITICAL' if notice.finding.severity == CRITICAL else 'WARNING'}: {notice.finding.kind}"
+
+
+def _time(unix_time: float) -> str:
+    return datetime.fromtimestamp(unix_time, UTC).strftime("%d %b %H:%M UTC")
+
+
+def _inert(text: str, max_length: int) -> str:
+    """Return the text as one line that mentions nobody, and hides no link. Members have written parts of it."""
+    line = escaped(text).translate(_LOOKALIKES)
+    return line if len(line) <= max_length else f"{line[: max_length - 3]}..."

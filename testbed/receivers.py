@@ -1,0 +1,86 @@
+"""Receivers of rosterd's messages on loopback: a real SMTP server, and a web server for webhooks and heartbeats."""
+
+from __future__ import annotations
+
+import email
+import email.policy
+import json
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from aiosmtpd.controller import Controller
+
+from testbed.loopback import free_port
+
+SECRET = "s3cr3t"  # noqa: S105  it is in each URL, so that a test can search for it
+
+
+@dataclass
+class Inbox:
+    """Each message is its title, a line break and its body. Only a web server has the other fields."""
+
+    url: str = ""
+    messages: list[str] = field(default_factory=list)
+    heartbeat_url: str = ""
+    heartbeats: list[str] = field(default_factory=list)
+    """The names of the balancers."""
+    status: int | None = 200
+    """Its response to a message; None for none at all."""
+    attempts: int = 0
+
+
+@contextmanager
+def mail_server(**options) -> Iterator[Inbox]:
+    """Run a mail server with these options of aiosmtpd."""
+    port = free_port()
+    inbox = Inbox(f"mailto://127.0.0.1:{port}?from=rosterd@example.org&to={SECRET}@example.org")
+
+    class Handler:
+        async def handle_DATA(self, _server, _session, envelope) -> str:  # noqa: N802  aiosmtpd's name
+            mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
+            inbox.messages.append(f"{mail['Subject']}\n{mail.get_body(('plain',)).get_content()}")
+            return "250 OK"
+
+    server = Controller(Handler(), "127.0.0.1", port, ready_timeout=30, server_hostname="mail", **options)
+    server.start()
+    try:
+        yield inbox
+    finally:
+        server.stop()
+
+
+@contextmanager
+def webhook() -> Iterator[Inbox]:
+    """Run a web server that quotes the request's path in each response, as many do in an error."""
+    inbox, closing = Inbox(), threading.Event()
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            inbox.heartbeats.append(self.path.rpartition("/")[2])
+            self._respond(200)
+
+        def do_POST(self) -> None:
+            sent, status = json.loads(self.rfile.read(int(self.headers["Content-Length"]))), inbox.status
+            inbox.attempts += 1
+            if status is None:
+                closing.wait()
+                return
+            if status == 200:
+                inbox.messages.append(f"{sent['title']}\n{sent['message']}")
+            self._respond(status)
+
+        def _respond(self, status: int) -> None:
+            self.wfile.write(f"HTTP/1.0 {status} {self.path}\r\n\r\n{self.path}".encode())
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        inbox.url = f"json://127.0.0.1:{server.server_port}/{SECRET}?rto=60"
+        inbox.heartbeat_url = f"http://127.0.0.1:{server.server_port}/{SECRET}/{{balancer}}"
+        threading.Thread(target=server.serve_forever, args=(0.05,)).start()
+        try:
+            yield inbox
+        finally:
+            closing.set()
+            server.shutdown()

@@ -1,0 +1,82 @@
+"""The sending process with real Apprise, a real mail server and a web server."""
+
+import asyncio
+import ssl
+
+import psutil
+import pytest
+from aiosmtpd.smtp import AuthResult
+
+from rosterd.notify import sender
+from rosterd.notify.wording import Message
+from testbed.authority import authority
+from testbed.loopback import free_port
+from testbed.polling import until
+from testbed.receivers import SECRET, mail_server, webhook
+
+MESSAGE = Message("title", "one\ntwo", "warning")
+
+
+async def test_check_refuses_what_could_never_be_sent_and_sends_nothing():
+    wrong = [
+        f"http://127.0.0.1/{SECRET}",
+        f"jsno://127.0.0.1/{SECRET}",
+        f"json://127.0.0.1:99999/{SECRET}",
+        f"json://127.0.0.1/{SECRET}?optional=yes",
+        f"mailto://127.0.0.1?from=a@example.org&to={SECRET}",
+    ]
+    with webhook() as hook:
+        of_good, *errors = await sender.check([hook.url, *wrong])
+    assert (of_good, hook.attempts) == ("", 0)
+    assert all(error and SECRET not in error for error in errors)
+
+
+async def test_failure_has_its_cause_and_no_secret():
+    closed = f"127.0.0.1:{free_port()}/{SECRET}"
+    with webhook() as hook:
+        hook.status = 403
+        attempts = sender.send(hook.url, MESSAGE), sender.send(f"json://{closed}", MESSAGE)
+        errors = await asyncio.gather(*attempts, sender.fetch(f"http://{closed}"))
+    assert errors == ["it responds with status 403", "connection refused", "connection refused"]
+
+
+@pytest.mark.filterwarnings("ignore:Session.login_data")
+async def test_mail_needs_a_trusted_certificate_and_the_password(tmp_path, monkeypatch):
+    ca, context = authority(), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    (tmp_path / "ca").write_bytes(ca.pem)
+    (tmp_path / "server").write_bytes(ca.issue("localhost").bundle)
+    context.load_cert_chain(tmp_path / "server")
+
+    def log_in(*arguments):
+        return AuthResult(success=arguments[-1].password == b"right", handled=False)
+
+    with mail_server(tls_context=context, authenticator=log_in, auth_required=True) as mail:
+        url = mail.url.replace("mailto://127.0.0.1", "mailtos://me:right@localhost")
+        assert "certificate" in await sender.send(url, MESSAGE)
+        monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca"))
+        refused, accepted = await asyncio.gather(
+            sender.send(url.replace("right", "wrong"), MESSAGE), sender.send(url, MESSAGE)
+        )
+    assert "password" in refused
+    assert accepted == ""
+    assert [each.splitlines() for each in mail.messages] == [["title", "one", "two"]]
+
+
+async def test_process_shows_no_url_and_ends_at_its_time_limit():
+    def senders():
+        return [each for each in psutil.Process().children() if "rosterd.notify.sender_process" in _command(each)]
+
+    with webhook() as hook:
+        hook.status = None
+        sending = asyncio.create_task(sender.send(hook.url, MESSAGE, within_s=3))
+        (process,) = await asyncio.to_thread(until, senders, "the process")
+        assert SECRET not in repr((process.cmdline(), process.environ()))
+        assert "3 s" in await sending
+    assert not process.is_running()
+
+
+def _command(process):
+    try:
+        return process.cmdline()
+    except psutil.Error:  # a child of another test has ended
+        return []

@@ -1,0 +1,87 @@
+"""Which problems become messages, in virtual time with one observation a second."""
+
+import random
+from dataclasses import replace
+
+import pytest
+
+from rosterd.notify.incidents import Finding, Incidents, Observation, advance, inherit
+
+DISK = Finding("disk full", "", 1, "no room", "free some")
+HOST = Finding("host", "web2", 1, "web2 is lost", "start it")
+DOWN = Finding("down", "shop", 1, "shop/1 is down", "explain", is_symptom=True)
+
+
+def messages(spells, until_s, incidents=None, blind=(), after_s=60):
+    """Return the messages by their time, such as `+down` for a problem and `-down` for its end."""
+    incidents, sent = incidents or Incidents(), {}
+    for now in range(until_s):
+        present = {finding.key: finding for finding, start, end in spells if start <= now < end}
+        incidents, news = advance(incidents, Observation(present, 1.0, now, now not in blind), after_s)
+        if news:
+            sent[now] = sorted(f"{'+' if each.ended_at is None else '-'}{each.finding.kind}" for each in news)
+    return sent
+
+
+def after_restart(finding):
+    announced, _ = advance(Incidents(), Observation({finding.key: finding}, 1.0, 0.0), 0)
+    return inherit(announced.announced)
+
+
+@pytest.mark.parametrize("after_s", [0, 60, 1200])
+def test_problem_and_its_end_are_sent_once_each_has_lasted(after_s):
+    expected = {10 + after_s: ["+disk full"], 2000 + after_s: ["-disk full"]}
+    assert messages([(DISK, 10, 2000)], 4000, after_s=after_s) == expected
+
+
+@pytest.mark.parametrize(("length_s", "every_s", "times"), [(59, 100, 2), (4, 60, 10), (50, 1000, 12)])
+def test_short_problems_are_not_sent(length_s, every_s, times):
+    spells = [(DOWN, n * every_s, n * every_s + length_s) for n in range(times)]
+    assert messages(spells, every_s * times + 100) == {}
+
+
+def test_lost_host_with_twenty_sites_is_one_message_and_its_return_another():
+    sites = [(Finding("not serving", f"site{n}", 2, "", ""), n, 600 + n) for n in range(20)]
+    removed_after_a_while = (DOWN, 0, 75)
+    lost, back = messages([*sites, removed_after_a_while, (HOST, 40, 590)], 1000).values()
+    assert lost == ["+down", "+host", *["+not serving"] * 20]
+    assert back == ["-down", "-host", *["-not serving"] * 20]
+
+
+def test_end_of_a_problem_does_not_wait_for_an_unrelated_one():
+    assert messages([(DISK, 0, 100), (HOST, 0, 999)], 500) == {60: ["+disk full", "+host"], 160: ["-disk full"]}
+
+
+def test_stream_of_new_problems_delays_a_message_by_a_minute_at_most():
+    spells = [(replace(HOST, subject=str(n)), 10 * n, 999) for n in range(30)]
+    assert min(messages(spells, 300)) == 120
+
+
+@pytest.mark.parametrize("down_s", [2, 20, 70, 300])
+@pytest.mark.parametrize("up_s", [5, 70, 300])
+def test_hour_of_flapping_is_a_few_messages(down_s, up_s):
+    rng, spells, now = random.Random(1), [], 0  # noqa: S311
+    while now < 3600:
+        spells.append((DOWN, now, now + down_s))
+        now += down_s + round(up_s * rng.uniform(0.6, 1.4))
+    sent = messages(spells, 5000)
+    assert list(sent.values()) in ([["+down"], ["-down"]], [["+down"], ["-down"]] * 2)
+    assert min(sent) < 3600
+    assert max(sent) > spells[-1][2]
+
+
+def test_problem_is_sent_again_if_it_gets_worse_but_not_for_another_text():
+    spells = [(DISK, 0, 100), (replace(DISK, text="other"), 100, 200), (replace(DISK, severity=2), 200, 300)]
+    assert list(messages([*spells, (DISK, 300, 400), (replace(DISK, severity=2), 400, 500)], 500)) == [60, 200]
+
+
+def test_problem_does_not_end_while_the_balancer_cannot_see_it():
+    assert messages([(DOWN, 0, 100), (DOWN, 500, 999)], 700, blind=range(100, 500)) == {60: ["+down"]}
+
+
+def test_restart_does_not_repeat_a_problem_that_takes_time_to_find_again():
+    assert messages([(HOST, 90, 300)], 999, after_restart(HOST)) == {360: ["-host"]}
+
+
+def test_end_during_a_restart_is_sent():
+    assert messages([], 999, after_restart(HOST)) == {120: ["-host"]}
