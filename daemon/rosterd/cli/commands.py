@@ -374,7 +374,7 @@ def drain(
     names = nodes.full_names(settings, names)
     if not force:
         nodes.refuse_unknown_services(settings, names)
-        nodes.refuse_last(settings, names)
+        nodes.refuse_last(settings, names, is_drain=True)
     show = output.print_json if as_json else output.print_states
     nodes.StateCommand(settings, response_s, wait_s, skipped, show, reason).drain(names, close=close)
     return 0

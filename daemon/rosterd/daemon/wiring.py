@@ -202,7 +202,7 @@ def balancer_answers(control: Control, master: Master) -> Mapping[str, Answer]:
         contents = reconciler.decider.outcome.desired.contents if reconciler.decider.outcome else None
         report, settings = control.report(), reconciler.rollout.last_good_or_candidate.settings
         timing = CheckTiming(contents.options if contents else {}, settings.proxy.server_timeout_s)
-        found = use_of(report, timing, workers, name, services)
+        found = use_of(report, timing, workers, name, services, contents.proxies if contents else {})
         failure = "" if found.unhealthy else await why_pending_check_fails(report, settings, name)
         return server_use_query.answer_of(replace(found, unhealthy=failure, not_back=failure) if failure else found)
 
