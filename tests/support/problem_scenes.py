@@ -1,0 +1,121 @@
+"""A status for each kind of problem, as changes to that of a quiet balancer. They can be combined."""
+
+from __future__ import annotations
+
+from functools import cache
+
+from tests.page.scenes import Json, quiet, server, service
+
+DAY_S = 86400
+UP, DOWN = server("up-1"), server("down-1", up=False, check="L4CON", down_reason="connection refused")
+STATIC = {key: value for key, value in server("sorry").items() if key not in ("kept", "manual_state")}
+
+
+def site(name: str, *servers: Json, canary_of: str | None = None, **fields: object) -> Json:
+    serving = sum(bool(row["up"]) and row["state"] == "ready" for row in servers)
+    found = service(name, *servers, **{"serving": serving, "min_servers": 1, **fields})
+    return {"services": [{**found, "routing": {**found["routing"], "canary_of": canary_of}}]}
+
+
+def certificate(days: int, error: str = "") -> Json:
+    row = {"file": f"in{days}.pem", "expires_at": "2027-01-28T00:00:00Z", "expires_in_s": days * DAY_S, "error": error}
+    return {"certificates": {"total": 1, "valid": int(days > 0), "files": [row]}}
+
+
+def acme(state: str, **fields: object) -> Json:
+    row = {"name": f"{state}.test", "state": state, "reason": "", "expires_at": None, "next_attempt_at": None}
+    return {"acme": {"directory": "https://ca.test", "error": "", "states": {}, "names": [row], **fields}}
+
+
+def missing(node: str, *, warning: bool) -> Json:
+    row = {"node": node, "address": "10.0.0.9", "since": "2027-01-01T00:00:00Z", "refuses": not warning}
+    return {"missing_nodes": [{**row, "warning": warning}]}
+
+
+ROLLBACK = {"errors": 9, "requests": 10, "main_errors": 0, "main_requests": 90}
+QUOTED = "line 3: password hunter2"
+"""A line of the configuration in an error."""
+
+SCENES: dict[str, Json] = {
+    "quiet": {},
+    "pending": site("new", UP, server("new-1", up=None)),
+    "maintenance": site("closed", UP, maintenance=True),
+    "drained": site("drained", UP, server("old-1", state="drain")),
+    "applying": {"plan": {"action": "reload"}},
+    "disk full": {"full_disks": ["/run", "/var"]},
+    "agent lost": {"agent": {"reachable": False, "error": "no agent"}},
+    "agent stale": {"agent": {"reachable": False, "error": "no agent"}, "ready": False},
+    "haproxy lost": {"haproxy": {"reachable": False, "error": "no socket"}, "ready": False},
+    "not ready": {"ready": False},
+    "guard": {"guard": "most failed"},
+    "guard overridden": {"guard_overridden": "most failed"},
+    "edit rejected": {"blueprint": {"error": f"haproxy.cfg.j2:3: wrong\n{QUOTED}"}},
+    "apply failed": {"action_error": QUOTED},
+    "not applied": {"plan": {"left": [{"kind": "text", "detail": QUOTED}]}},
+    "rules differ": {"rule_differences": [{"balancers": ["lb-2"], "services": ["shop"], "text": "lb-2 differs"}]},
+    "open gossip": {"agent": {"admits_anyone": True}},
+    "file rejected": {"changed_files": [{"file": "a.map", "rejected": True, "reason": QUOTED, "due_in_s": None}]},
+    "file waits": {"changed_files": [{"file": "b.map", "rejected": False, "reason": "too soon.", "due_in_s": 9.0}]},
+    "host": {"host_problems": [{"host": "web1", "container": "", "reason": "no room"}]},
+    "other host": {"host_problems": [{"host": "web2", "container": "", "reason": "no registrar"}]},
+    "refused": {"host_problems": [{"host": "web1", "container": "app-1", "reason": "no port"}]},
+    "crashing": {"crashing": [{"host": "web1", "container": "app-2", "crashes": 3, "reason": "app-2 has crashed"}]},
+    "missing": missing("web3", warning=True),
+    "long missing": missing("web4", warning=False),
+    "acme failed": acme("failed"),
+    "acme overdue": acme("overdue"),
+    "acme broken": acme("valid", error="no key"),
+    "acme clock": acme("valid", clock_offset_s=600),
+    "certificate expires": certificate(13),
+    "certificate expires soon": certificate(2),
+    "certificate expired": certificate(-1),
+    "certificate damaged": certificate(60, "is damaged"),
+    "no healthy server": site("shop", DOWN),
+    "no servers": site("empty"),
+    "no members": site("vacant", forgotten_in_s=60.0),
+    "no weight": site("weightless", UP, serving=0),
+    "only leaving": site("leaving", leaving=[{"name": "old-2", "leaving_for_s": 3.0, "sessions": 1}]),
+    "only unchecked": site("unchecked", server("new-2", up=None), serving=1),
+    "no auth server": site("wiki", UP, missing_auth_server="login"),
+    "too few": site("pair", UP, min_servers=2),
+    "removed": site("blog", removed=True),
+    "degraded": site("api", UP, degraded={"limit": 0.05, "requests": 100, "error_ratio": 0.4}),
+    "panic": site("panic", UP, checks_ignored=2),
+    "only static": site("sorry", template_servers=[STATIC], serving=1),
+    "only canary": site("main", canary={"name": "next", "percent": 5.0, "serving": 1}),
+    "canary down": site("beta", DOWN, canary_of="nodes"),
+    "rolled back": site("gamma", UP, canary_of="nodes", rollback=ROLLBACK),
+    "ejected": site("eject", UP, ejected=[{"server": "up-1", "error_ratio": 0.3, "for_s": 9.0}]),
+    "spillover": site("far", UP, zone={"name": "a", "serving_ratio": 0.5, "spilled_ratio": 0.3, "priorities": []}),
+    "unfinished": {"deploys": [{"name": "shop/app", "phase": "kept", "abandoned": True}]},
+    "down": site("web", UP, DOWN),
+    "many down": site("big", UP, *({**DOWN, "name": f"down-{number}"} for number in range(5))),
+    "kept": site("held", server("held-1", kept="failed", kept_for_s=30.0)),
+    "manual": site("manual", UP, server("set-1", state="drain", manual_state="drain")),
+    "displaced": {"displaced": [{"service": "nodes", "server": "a", "by": "b"}]},
+    "declaration": {"declaration_errors": [{"service": "blog", "members": ["c", "d"], "reason": "host is taken"}]},
+    "unused tag": {"unused_tags": [{"tag": "prot", "members": ["e"], "members_total": 1, "reason": "prot is unused"}]},
+    "barred": {"barred": [{"service": "nodes", "server": "f", "reason": "on loopback"}]},
+    "full": {"full": [{"service": "nodes", "max_servers": 2, "left_out": 4}]},
+    "damped": {"damped": [{"service": "nodes", "server": "g", "for_s": 40.0}]},
+    "quarantined": {"quarantined": [{"name": "h", "address": "10.0.0.8", "reason": "bad port"}]},
+    "stray state": {"stray_states": [{"name": "i-1", "node": "i", "tags": ["state.old=drain"]}]},
+}
+
+
+def status_with(*changes: Json) -> Json:
+    status = _quiet()
+    for change in changes:
+        status = _merged(status, change)
+    return status
+
+
+@cache
+def _quiet() -> Json:
+    return _merged({**quiet(), "certificates": {"total": 0, "files": []}}, {"plan": {"action": "nothing"}})
+
+
+def _merged(old, new):
+    if isinstance(old, dict):
+        return old | {key: _merged(old.get(key), value) for key, value in new.items()}
+    return old + new if isinstance(old, list) else new
