@@ -55,7 +55,7 @@ def without_old_fields(value: object) -> object:
     return {name: without_old_fields(each) for name, each in value.items() if name not in repeated}
 
 
-_BASES: Final = (Reachability, schema.Traffic)
+_BASES: Final = (Reachability, schema.Traffic, schema.Facts, schema.Verdict)
 """Shapes that others inherit. No answer has only their fields."""
 
 _WITH_MEANING: Final = ConfigDict(use_attribute_docstrings=True)
@@ -268,7 +268,8 @@ def _inherit(definitions: dict[str, Any]) -> None:
     for name, shape in vars(schema).items():
         for base in get_original_bases(shape) if is_typeddict(shape) and name in definitions else ():
             for field, inherited in definitions.get(base.__name__, {}).get("properties", {}).items():
-                definitions[name]["properties"][field].setdefault("description", inherited["description"])
+                if "description" in inherited:  # pydantic omits one that repeats that of the field's type
+                    definitions[name]["properties"][field].setdefault("description", inherited["description"])
     for base in _BASES:
         del definitions[base.__name__]
 

@@ -12,7 +12,7 @@ from rosterd.members.table import Table
 from rosterd.model import Action, Address, Member, Running, RunningServer, ServerKey
 from rosterd.model.changed_files import ChangedFile, RequestedReloads
 from rosterd.model.fingerprint import Generation
-from rosterd.model.member import HostProblem, MissingNode
+from rosterd.model.member import BlockedUdp, HostProblem, MissingNode
 from rosterd.policy import NO_DECISION, Decision, PolicyInput
 from rosterd.reconcile.health import CheckDetails, Health
 from rosterd.reconcile.planning.planner import Planned
@@ -109,6 +109,9 @@ class Report:
     settings_digest: str = ""
     changed_files: tuple[ChangedFile, ...] = ()
     requested_reloads: RequestedReloads = field(default_factory=RequestedReloads)
+    blocked_udp: BlockedUdp | None = None
+    message_error: str = ""
+    """Why a message of `[notify]` waits, without any URL."""
 
     def age_s(self, since: float) -> float:
         """Return the time since a moment, to the millisecond; negative for one to come."""

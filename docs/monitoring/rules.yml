@@ -23,6 +23,19 @@ groups:
           summary: 'rosterd does not answer'
           description: 'HAProxy continues with the servers that it has; changes of the cluster do not reach it.'
           runbook: docs/guide/troubleshooting.md#rosterd-does-not-answer
+      - alert: RosterdProblem
+        # The first part leaves out the kinds that have alerts below. The others add what those alerts miss: a missing
+        # auth server, servers that are up and take no requests, and an unusable ACME account. The severity is the problem's.
+        expr: >-
+          rosterd_problems{severity!="ok",
+          kind!~"HAProxy|Serf agent|not ready|isolation guard|edit rejected|apply failed|rules differ|not serving|removed|degraded|down|certificate|ACME"} > 0
+          or (rosterd_problems{kind="not serving"} > 0 unless on (job, instance) ALERTS{alertname="RosterdNoServerUp"})
+          or (rosterd_problems{kind="ACME", severity="warning"} > 0 unless on (job, instance) rosterd_acme_names{state="overdue"} > 0)
+        for: 2m
+        annotations:
+          summary: 'rosterd reports a problem: {{ $labels.kind }}'
+          description: 'rosterd status has the cause and the remedy.'
+          runbook: docs/guide/troubleshooting.md#start-with-three-commands
       - alert: RosterdNotReady
         expr: rosterd_ready == 0
         for: 1m
@@ -69,7 +82,7 @@ groups:
           description: 'Clients get 503. Start the containers again, or run rosterd forget.'
           runbook: docs/guide/troubleshooting.md#a-site-was-removed
       - alert: RosterdServersDown
-        expr: rosterd_servers_up / ignoring(state) rosterd_servers{state="ready"} < 0.8
+        expr: rosterd_servers_up / ignoring(state) rosterd_servers{state="ready"} < 0.8 unless rosterd_servers_expected_up > 0
         for: 5m
         labels:
           severity: warning

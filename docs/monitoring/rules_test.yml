@@ -621,3 +621,68 @@ tests:
               summary: 'balancers of the job rosterd serve different servers'
               description: 'rosterd balancers says which, in which services, and for how long.'
               runbook: 'docs/guide/troubleshooting.md#balancers-differ'
+  - interval: 1m
+    input_series:
+      - series: 'rosterd_problems{kind="disk full", severity="warning", instance="b1", job="rosterd"}'
+        values: '0 1x5 0x3'
+      - series: 'rosterd_problems{kind="too many up", severity="critical", instance="b1", job="rosterd"}'
+        values: '0 1x5 0x3'
+      - series: 'rosterd_problems{kind="not serving", severity="critical", instance="b1", job="rosterd"}'
+        values: '0 1x5 0x3'
+      - series: 'rosterd_problems{kind="ACME", severity="warning", instance="b1", job="rosterd"}'
+        values: '0 1x5 0x3'
+      # b2 has only a note, and problems for which other alerts fire.
+      - series: 'rosterd_problems{kind="missing", severity="ok", instance="b2", job="rosterd"}'
+        values: '0 1x5 0x3'
+      - series: 'rosterd_problems{kind="HAProxy", severity="critical", instance="b2", job="rosterd"}'
+        values: '0 1x5 0x3'
+      - series: 'rosterd_problems{kind="not serving", severity="critical", instance="b2", job="rosterd"}'
+        values: '0 1x5 0x3'
+      - series: 'rosterd_servers_up{service="shop", instance="b2", job="rosterd"}'
+        values: '1 0x5 1x3'
+      - series: 'rosterd_problems{kind="ACME", severity="warning", instance="b2", job="rosterd"}'
+        values: '0 1x5 0x3'
+      - series: 'rosterd_acme_names{state="overdue", instance="b2", job="rosterd"}'
+        values: '0 1x5 0x3'
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: RosterdProblem
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: RosterdProblem
+        exp_alerts:
+          - exp_labels: {kind: disk full, severity: warning, instance: b1, job: rosterd}
+            exp_annotations:
+              summary: 'rosterd reports a problem: disk full'
+              description: 'rosterd status has the cause and the remedy.'
+              runbook: 'docs/guide/troubleshooting.md#start-with-three-commands'
+          - exp_labels: {kind: too many up, severity: critical, instance: b1, job: rosterd}
+            exp_annotations:
+              summary: 'rosterd reports a problem: too many up'
+              description: 'rosterd status has the cause and the remedy.'
+              runbook: 'docs/guide/troubleshooting.md#start-with-three-commands'
+          - exp_labels: {kind: not serving, severity: critical, instance: b1, job: rosterd}
+            exp_annotations:
+              summary: 'rosterd reports a problem: not serving'
+              description: 'rosterd status has the cause and the remedy.'
+              runbook: 'docs/guide/troubleshooting.md#start-with-three-commands'
+          - exp_labels: {kind: ACME, severity: warning, instance: b1, job: rosterd}
+            exp_annotations:
+              summary: 'rosterd reports a problem: ACME'
+              description: 'rosterd status has the cause and the remedy.'
+              runbook: 'docs/guide/troubleshooting.md#start-with-three-commands'
+      - eval_time: 8m
+        alertname: RosterdProblem
+        exp_alerts: []
+  - interval: 1m
+    input_series:
+      - series: 'rosterd_servers_up{service="redis", instance="b1", job="rosterd"}'
+        values: '1x10'
+      - series: 'rosterd_servers{service="redis", state="ready", instance="b1", job="rosterd"}'
+        values: '3x10'
+      - series: 'rosterd_servers_expected_up{service="redis", instance="b1", job="rosterd"}'
+        values: '1x10'
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: RosterdServersDown
+        exp_alerts: []

@@ -21,7 +21,7 @@ from demo.local.processes import signal_process
 from demo.traffic.client import get_object
 from demo.traffic.load import LoadPlan, failures
 from demo.waiting import ask_until
-from rosterd.api.problems import DISK_FULL, severity_of, troubles_of
+from rosterd.api.problems.verdict import severity_of
 from testbed.balancer import Balancer
 from testbed.load import PATIENT_S, load_in_a_task
 from testbed.polling import until
@@ -164,8 +164,8 @@ async def test_programs_beside_haproxy_start_again_on_a_full_disk(
         async def verdict_is(severity: int, *, names_disk: bool) -> bool:
             if not (status := await get_object(balancer.address, cluster.ports.admin, "/v1/status", 10.0)):
                 return False
-            kinds = {trouble.kind for trouble in troubles_of(status)}
-            return (severity_of(status), DISK_FULL in kinds) == (severity, names_disk)
+            kinds = {problem["kind"] for problem in status["problems"]}
+            return (severity_of(status), "disk full" in kinds) == (severity, names_disk)
 
         await ask_until(all_answer, WITHIN_S, "the first node to answer")
         pids = (await cluster.supervisorctl(balancer, "pid", "serf", "rosterd", "syslog")).stdout.split()

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from testbed.reports import TRAFFIC, at_work
-from tests.support.answers import status_answer
+from tests.support.answers import facts_answer
 
 Json = Mapping[str, Any]
 
@@ -77,7 +77,7 @@ def quiet(*services: Json) -> Json:
     no_problems: dict[str, object] = {"guard": "", "guard_overridden": ""}
     no_problems |= {kind: [] for kind in ("displaced", "barred", "full", "damped", "quarantined")}
     found = services or (service("nodes", server("web-1"), server("web-2", address="10.0.0.2")),)
-    return {**status_answer(report, TRAFFIC), **no_problems, "services": list(found)}
+    return {**facts_answer(report, TRAFFIC), **no_problems, "services": list(found)}
 
 
 def troubled() -> Json:
@@ -90,7 +90,7 @@ def troubled() -> Json:
         revision_error="haproxy.cfg.j2:3: 'nonsense' is undefined",
         encrypted=False,
     )
-    status = status_answer(report, TRAFFIC)
+    status = facts_answer(report, TRAFFIC)
     manual = server("web-9", state="drain", manual_state="drain", address="2001:db8::1")
     nodes: dict[str, Any] = {
         **{name: value for name, value in status["services"][0].items() if name != "states"},  # a server is added

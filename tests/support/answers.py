@@ -9,7 +9,8 @@ from typing import Any
 
 from rosterd.api import members, schema
 from rosterd.api.overview import EVERYTHING, overview_of
-from rosterd.api.status import page_of, server_rows, status_frame
+from rosterd.api.problems.verdict import judge, problems_of
+from rosterd.api.status import facts_to_judge, page_of, rows_to_judge, server_rows, status_frame
 from rosterd.compat import with_old_fields
 from rosterd.proxy.runtime_api.stats import NOT_ASKED, Reading
 from rosterd.report import Report
@@ -20,10 +21,16 @@ def status_answer(report: Report, reading: Reading = NOT_ASKED) -> schema.Status
     overview = overview_of(report)
     page = page_of(overview)
     frame = status_frame(overview, reading, page)
+    problems = tuple(problems_of(facts_to_judge(overview, frame, list(rows_to_judge(overview)))))
     for service, backend in zip(frame["services"], overview.backends, strict=True):
         names = page.groups[backend.service]
         service["servers"] = list(server_rows(report, reading, backend, names))
-    return frame
+    return {**frame, **judge(frame, problems)}
+
+
+def facts_answer(report: Report, reading: Reading = NOT_ASKED) -> dict[str, Any]:
+    """Return the status without its verdict, so that a test can change it, and have a client judge it."""
+    return {key: value for key, value in status_answer(report, reading).items() if key in schema.Facts.__annotations__}
 
 
 def members_answer(report: Report) -> dict[str, Any]:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from functools import cache
+from typing import NamedTuple
 
+from rosterd.api.problems.verdict import verdict_of
 from tests.page.scenes import Json, quiet, server, service
 
 DAY_S = 86400
@@ -100,7 +102,25 @@ SCENES: dict[str, Json] = {
     "damped": {"damped": [{"service": "nodes", "server": "g", "for_s": 40.0}]},
     "quarantined": {"quarantined": [{"name": "h", "address": "10.0.0.8", "reason": "bad port"}]},
     "stray state": {"stray_states": [{"name": "i-1", "node": "i", "tags": ["state.old=drain"]}]},
+    "two primaries": site("split", UP, server("up-2"), DOWN, expected_up=1),
+    "fewer than expected": site("replicas", UP, DOWN, expected_up=2),
+    "message waits": {"message_error": "receiver 1: connection refused"},
+    "udp": {"blocked_udp": {"members": ["web1", "web2"], "members_total": 2, "ports": [7946]}},
+    "alone": {**site("lost"), "agent": {"alone": True}},
 }
+
+
+class Shown(NamedTuple):
+    kind: str
+    text: str
+    urgent: bool = False
+    for_s: float | None = None
+
+
+def shown_in(status: Json) -> tuple[Shown, ...]:
+    """Return the problems that screens list."""
+    listed = (each for each in verdict_of(status)["problems"] if each["listed"])
+    return tuple(Shown(*(each[field] for field in Shown._fields)) for each in listed)
 
 
 def status_with(*changes: Json) -> Json:

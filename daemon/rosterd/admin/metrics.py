@@ -22,6 +22,7 @@ from prometheus_client.registry import Collector
 
 from rosterd.admin.acme_metrics import acme_metrics
 from rosterd.api.overview import PASSING, Overview
+from rosterd.api.problems.kinds import KINDS, Problem
 from rosterd.api.status import first_to_expire
 from rosterd.model import AdminState, Status
 from rosterd.policy.exclusions import GAUGES
@@ -55,6 +56,7 @@ class MetricsCollector:
     overview: Overview
     old_workers: OldWorkers
     refusals: Refusals = field(default_factory=dict)
+    problems: Sequence[Problem] = ()
 
     def collect(self) -> Iterator[Metric]:
         yield from self.metrics.registry.collect()
@@ -67,6 +69,7 @@ class MetricsCollector:
         yield _gauge(
             "build_info", "Versions of rosterd and of Python; the value is always 1.", version, "version", "python"
         )
+        yield _problems(self.problems)
         yield from _sides(report)
         yield _gauge("members", "Members, by service and status.", _members(overview), "service", "status")
         yield _gauge(
@@ -77,6 +80,8 @@ class MetricsCollector:
             "state",
         )
         yield _gauge("servers_up", "Servers whose health check passes, as HAProxy sees it.", _up(overview), "service")
+        expected: Values = {(each.name,): each.expected_up or 0 for each in report.services}
+        yield _gauge("servers_expected_up", "The setting `expected_up`; 0 if it is not set.", expected, "service")
         text = "1 if a server takes the service's requests: its own, its canary's, or a canary's main service's."
         yield _gauge("service_up", text, _services_up(overview), "service")
         text = "1 if too many of the service's requests get a 5xx response (`degraded_ratio`)."
@@ -124,6 +129,13 @@ class Collected:
 
     def collect(self) -> Iterator[Metric]:
         yield from self.families
+
+
+def _problems(problems: Sequence[Problem]) -> Metric:
+    counted: Counter[tuple[str, ...]] = Counter({(kind.word, kind.severity.word): 0 for kind in KINDS})
+    counted.update((word, severity.word) for (word, _), severity in {(each.key, each.severity) for each in problems})
+    text = "Services, hosts and other subjects that have a problem in the status. Severity ok is only a note."
+    return _gauge("problems", text, counted, "kind", "severity")
 
 
 def _sides(report: Report) -> Iterator[Metric]:

@@ -17,8 +17,9 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 
 from rosterd.admin.charts import HEIGHT, SPARK_SLOTS, Charts
-from rosterd.api import acme_wording, problems, wording
+from rosterd.api import acme_wording, schema, wording
 from rosterd.api.changes import changes
+from rosterd.api.problems.verdict import severity_of, verdict_of
 from rosterd.api.wording import EVERYTHING, Json, Mood, Search, ServiceLines, service_lines, service_state, states_in
 
 if TYPE_CHECKING:
@@ -87,30 +88,34 @@ class Beside:
     """What the page shows beside status and events. `balancers` is `/v1/balancers`, None if this is the only one."""
 
     charts: Charts = Charts()  # noqa: RUF009  frozen
-    balancers: Json | None = None
+    balancers: schema.Balancers | None = None
 
 
 NOTHING_BESIDE = Beside()
 
 
 def render(
-    status: Json, events: Iterable[Json], now: datetime, beside: Beside = NOTHING_BESIDE, search: Search = EVERYTHING
+    status: schema.Status,
+    events: Iterable[Json],
+    now: datetime,
+    beside: Beside = NOTHING_BESIDE,
+    search: Search = EVERYTHING,
 ) -> str:
-    troubles, health = problems.troubles_of(status), problems.health_of(status)
-    urgent = [trouble for trouble in troubles if trouble.urgent]
+    verdict = verdict_of(status)
+    problems = [each for each in verdict["problems"] if each["listed"]]
+    urgent = [each for each in problems if each["urgent"]]
     services, more_services = _listed(status, search)
     marks = acme_wording.marks(status.get("acme"))
-    headline = ", ".join(dict.fromkeys(trouble.kind for trouble in urgent)) or health.text
+    headline = ", ".join(dict.fromkeys(each["kind"] for each in urgent)) or verdict["health"]["text"]
     return _template("page.html").render(
         status=status,
         title=f"{headline} - rosterd {status['agent'].get('address') or ''}".strip(),
-        icon=_ICONS[problems.severity_of(status)],
-        verdicts=(health, problems.sync_of(status)),
+        icon=_ICONS[severity_of(status)],
+        verdicts=(verdict["health"], verdict["sync"]),
         at=now.strftime("%Y-%m-%dT%H:%M:%SZ"),
         urgent=urgent,
-        notes=[trouble for trouble in troubles if not trouble.urgent],
+        notes=[each for each in problems if not each["urgent"]],
         deploys=list(wording.deploy_lines(status)),
-        remedy_for=problems.remedy_for,
         services=[_marked(each, marks) for each in services],
         service_states=Counter(_state(each, marks) for each in wording.worst_first(status["services"])),
         more_services=more_services,
@@ -128,23 +133,23 @@ def render(
 
 
 def render_now(
-    status: Json, events: Iterable[Json], beside: Beside = NOTHING_BESIDE, search: Search = EVERYTHING
+    status: schema.Status, events: Iterable[Json], beside: Beside = NOTHING_BESIDE, search: Search = EVERYTHING
 ) -> bytes:
     return render(status, events, datetime.now(UTC), beside, search).encode(
         errors="replace"
     )  # a template may not be UTF-8
 
 
-def render_explanation(answer: Json, error: str = "") -> bytes:
+def render_explanation(answer: schema.Explanation, error: str = "") -> bytes:
     return _template("explanation.html").render(answer=answer, error=error).encode(errors="replace")
 
 
-def first_services(services: Sequence[Json]) -> Sequence[Json]:
+def first_services(services: Sequence[schema.Service]) -> Sequence[schema.Service]:
     """Return the services in page order. Rows keep their places unless there are more than fit on one page."""
     return services if len(services) <= MAX_SERVICES else wording.worst_first(services)
 
 
-def _listed(status: Json, search: Search) -> tuple[Sequence[ServiceLines], int]:
+def _listed(status: schema.Status, search: Search) -> tuple[Sequence[ServiceLines], int]:
     """Return the services on this page, and the number of those that follow."""
     if search.service:
         named = (each for each in status["services"] if each["name"] == search.service)
@@ -157,7 +162,7 @@ def _listed(status: Json, search: Search) -> tuple[Sequence[ServiceLines], int]:
     return shown, max(0, len(services) - start - MAX_SERVICES)
 
 
-def _state(service: Json, marks: Marks) -> tuple[str, Mood]:
+def _state(service: schema.Service, marks: Marks) -> tuple[str, Mood]:
     """A missing certificate shows unless the service has another problem."""
     state, mood = service_state(service)
     if service["name"] in marks and mood in _WITHOUT_PROBLEM:

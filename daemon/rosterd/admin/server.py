@@ -42,20 +42,23 @@ from rosterd.admin.http.responses import (
     tagged,
 )
 from rosterd.admin.metrics import FORMATS, Collected, Format, MetricsCollector, OldWorkers, format_for
+from rosterd.admin.problem_watch import find_problems
 from rosterd.admin.sources import BalancerView, DataSources, Overviews
 from rosterd.admin.tables import MemberTable, OfHAProxy, StatusTable, TableRoute, table_route
 from rosterd.admin.traffic import traffic_answer
 from rosterd.api import wording
 from rosterd.api.explain import explanation
 from rosterd.api.members import STATES as MEMBER_STATES
-from rosterd.api.overview import ALL, EVERYTHING, UNHEALTHY
+from rosterd.api.overview import ALL, EVERYTHING, UNHEALTHY, Cut
+from rosterd.api.problems.kinds import Problem
 from rosterd.api.schema import Explanation, Status, TrafficHistory
 from rosterd.api.status import STATES as SERVER_STATES
-from rosterd.api.status import ready_answer
+from rosterd.api.status import ready_answer, status_frame
 from rosterd.errors import SerfError, SettingsError
 from rosterd.escaping import MAX_NAME_BYTES, escaped
 from rosterd.paths import UNIX_PREFIX
 from rosterd.proxy.runtime_api.refusals import Refusals
+from rosterd.proxy.runtime_api.stats import NOT_ASKED
 from rosterd.settings import split_host_port
 from rosterd.system.event_loop import in_slices
 
@@ -116,9 +119,12 @@ class SharedResponses:
         )
 
     async def start(self, _: web.Application) -> None:
-        comparing = asyncio.create_task(self.balancers.keep_comparing(), name="balancer comparison")
-        self._closing.push_async_callback(asyncio.wait, [comparing])
-        self._closing.callback(comparing.cancel)
+        for task in (
+            asyncio.create_task(self.balancers.keep_comparing(), name="balancer comparison"),
+            asyncio.create_task(self._sources.problems.run(self._problems), name="problem watch"),
+        ):
+            self._closing.push_async_callback(asyncio.wait, [task])
+            self._closing.callback(task.cancel)
 
     async def close(self, _: web.Application) -> None:
         await self._closing.aclose()
@@ -127,6 +133,10 @@ class SharedResponses:
         cache = cached_response(fetch, build, self._sources.version, time.monotonic)
         self._closing.push_async_callback(cache.close)
         return cache
+
+    async def _problems(self) -> list[Problem]:
+        overview = await self._overviews.latest()
+        return await find_problems(overview, status_frame(overview, NOT_ASKED, Cut({}, 0, None)))
 
     async def _of_haproxy(self) -> OfHAProxy:
         return await asyncio.gather(self._sources.traffic(), self._sources.old_workers())
@@ -155,7 +165,8 @@ class SharedResponses:
         return await asyncio.gather(self._sources.old_workers(), self._sources.refusals())
 
     async def _metrics(self, form: Format, of_haproxy: tuple[OldWorkers, Refusals]) -> bytes:
-        collector = MetricsCollector(self._sources.metrics, await self._overviews.latest(), *of_haproxy)
+        problems = await self._problems()
+        collector = MetricsCollector(self._sources.metrics, await self._overviews.latest(), *of_haproxy, problems)
         return form.encode(Collected(await in_slices(compat.with_old_metrics(collector.collect()))))
 
 

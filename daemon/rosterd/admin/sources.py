@@ -19,6 +19,7 @@ from typing import NamedTuple
 import structlog
 
 from rosterd.admin.cache import MAX_HAPROXY_SHARE, MAX_KEPT_S, cached_query
+from rosterd.admin.problem_watch import ProblemWatch
 from rosterd.admin.traffic import TrafficHistory
 from rosterd.api.balancers import alive_balancers, balancers_answer, lasting, rule_differences, rule_groups
 from rosterd.api.overview import Follower, Overview
@@ -78,6 +79,7 @@ class DataSources:
     rule_lists: Callable[[Collection[str]], Awaitable[Mapping[str, RuleList]]] = _no_rule_lists
     traffic_history: TrafficHistory = field(default_factory=TrafficHistory)
     error_watch: ErrorWatch = field(default_factory=ErrorWatch)
+    problems: ProblemWatch = field(default_factory=ProblemWatch)
 
 
 class Overviews:

@@ -21,9 +21,11 @@ from rosterd import compat
 from rosterd.admin.cache import Throttle
 from rosterd.admin.http.responses import JSON_HEADERS, REVALIDATE, Sender, Tagged, tag_of, unchanged
 from rosterd.admin.metrics import OldWorkers
+from rosterd.admin.problem_watch import find_problems
 from rosterd.admin.sources import DataSources, Overviews
 from rosterd.api import members, schema, status
 from rosterd.api.overview import EVERYTHING, HEALTHY, UNHEALTHY, Cut, Overview, Selection, WrongParameter, selection_of
+from rosterd.api.problems.verdict import judge
 from rosterd.api.schema import without_volatile
 from rosterd.proxy.runtime_api.stats import NOT_ASKED, Reading
 from rosterd.system.event_loop import in_slices
@@ -56,7 +58,7 @@ class StatusTable:
         overview = await self._overviews.latest()
         page = status.page_of(overview, selection)
         old_workers = await self._sources.old_workers()
-        return self._tag(overview, selection, status.status_frame(overview, NOT_ASKED, page, old_workers))
+        return self._tag(overview, selection, await _judged_frame(overview, NOT_ASKED, page, old_workers))
 
     async def page(self, selection: Selection) -> Tagged:
         """Return the selected servers, with all else. Raises WrongParameter."""
@@ -74,7 +76,7 @@ class StatusTable:
     async def frame(self, of_haproxy: OfHAProxy) -> StatusFrame:
         """Return the status of this moment without its servers."""
         overview, (reading, old_workers) = await self._overviews.latest(), of_haproxy
-        fields = status.status_frame(overview, reading, status.page_of(overview), old_workers)
+        fields = await _judged_frame(overview, reading, status.page_of(overview), old_workers)
         return StatusFrame(overview, reading, fields)
 
     async def value(self, found: StatusFrame, names: Mapping[str, Iterable[str]]) -> schema.Status:
@@ -88,7 +90,7 @@ class StatusTable:
 
     async def _response(self, overview: Overview, selection: Selection, page: Cut, of_haproxy: OfHAProxy) -> Tagged:
         reading, old_workers = of_haproxy
-        frame = status.status_frame(overview, reading, page, old_workers)
+        frame = await _judged_frame(overview, reading, page, old_workers)
         published, services = compat.with_old_fields("Status", frame), []
         for service, backend in zip(published["services"], overview.backends, strict=True):
             shown = page.groups[backend.service]
@@ -101,6 +103,11 @@ class StatusTable:
     def _tag(self, overview: Overview, selection: Selection, frame: schema.Status) -> ETag:
         versions = self._overviews.id, overview.servers_version
         return tag_of(versions, selection, without_volatile(frame, schema.Status))
+
+
+async def _judged_frame(overview: Overview, reading: Reading, page: Cut, old_workers: OldWorkers) -> schema.Status:
+    frame = status.status_frame(overview, reading, page, old_workers)
+    return {**frame, **judge(frame, await find_problems(overview, frame))}
 
 
 class MemberTable:

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
 
 from rosterd_node import advice
+
+if TYPE_CHECKING:
+    from rosterd.api import schema
 
 MAX_WAITING: Final = 5
 """Names that wait or are skipped, which the details list."""
@@ -38,7 +41,7 @@ def with_url_once(reason: str) -> str:
     return _URL_AND_ITS_REPEAT.sub(r"\g<first>", reason)
 
 
-def sentence(row: Mapping[str, Any]) -> str:
+def sentence(row: schema.AcmeName) -> str:
     """Describe one name: first what to do, if that is known."""
     name, state = row["name"], row["state"]
     if state == "file":
@@ -56,14 +59,14 @@ def sentence(row: Mapping[str, Any]) -> str:
     return text
 
 
-def _standing(row: Mapping[str, Any]) -> str:
+def _standing(row: schema.AcmeName) -> str:
     if not row["expires_at"]:
         return "has no certificate yet"
     trouble = {"overdue": ", and its renewal is overdue", "failed": ", and its renewal failed"}.get(row["state"], "")
     return f"has a certificate until {row['expires_at']}{trouble}"
 
 
-def marks(acme: Mapping[str, Any] | None) -> dict[str, tuple[str, str]]:
+def marks(acme: schema.Acme | None) -> dict[str, tuple[str, str]]:
     """Return the services with a name in trouble, each with a word for its state and a sentence."""
     found: dict[str, tuple[str, str]] = {}
     for row in acme["names"] if acme else ():
@@ -74,21 +77,7 @@ def marks(acme: Mapping[str, Any] | None) -> dict[str, tuple[str, str]]:
     return found
 
 
-def problems(acme: Mapping[str, Any] | None) -> Iterator[tuple[str, bool]]:
-    """Yield each problem, and whether it is urgent."""
-    if acme is None:
-        return
-    if acme["error"]:
-        yield f"nothing is ordered or renewed: {acme['error']}", True
-    if offset_s := acme.get("clock_offset_s"):
-        direction = "ahead of" if offset_s > 0 else "behind"
-        yield f"this machine's clock is {abs(offset_s) // 60} minutes {direction} the CA's: set it by NTP", False
-    for row in acme["names"]:
-        if row["state"] == "overdue" or (row["state"] == "failed" and not acme["error"]):
-            yield sentence(row), row["state"] == "overdue"
-
-
-def details(acme: Mapping[str, Any] | None) -> Iterator[tuple[str, str]]:
+def details(acme: schema.Acme | None) -> Iterator[tuple[str, str]]:
     if acme is None:
         return
     counts = ", ".join(f"{number} {state}" for state, number in acme["states"].items() if number)

@@ -79,6 +79,8 @@ _SENTENCES = {
     "agent.lost": "Serf agent unreachable",
     "daemon.started": "rosterd {version} started",
     "loop.lagged": "event loop lagged by {lag_s} s",
+    "problem.raised": "{kind}: {text}",
+    "problem.cleared": "ended: {kind}: {text}",
     "text.not_applied": "configuration partly not applied",
     "text.applied": "configuration fully applied",
 }
@@ -88,6 +90,7 @@ _NOUNS = {"proxy": "HAProxy", "daemon": "rosterd", "guard": "isolation guard", "
 
 _BOOKKEEPING = frozenset(
     {"config_file.updated", "member.reaped", "agent.waiting", "proxy.waiting", "server.released", "loop.lagged"}
+    | {"problem.raised", "problem.cleared"}  # screens show the present problems above the changes
 )
 
 _SERVER_PROBLEMS = ("server.down", "server.kept", "server.ejected", "server.damped", "member.failed", "member.unseen")

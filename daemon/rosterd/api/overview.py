@@ -16,7 +16,7 @@ from itertools import count
 from typing import Any, Final, TypeAlias
 
 from rosterd.api.schema import RuleDifference
-from rosterd.api.wording import state_of
+from rosterd.api.wording import shown_state
 from rosterd.members.table import ROLE as BALANCER_ROLE
 from rosterd.members.table import Matching
 from rosterd.model import AdminState, Backend, Entry, Member, Quarantined, RunningServer, Server, Status
@@ -90,6 +90,9 @@ STRAY: Final = "stray"
 
 UNHEALTHY: Final = "unhealthy"
 """The label of servers that are not up, and of those that serve although their member or an operator says otherwise."""
+
+SUSPECT: Final = "suspect"
+"""The label of servers that may have a problem: those that are down, kept, or in a state that was set manually."""
 
 HEALTHY: Final = "healthy"
 PASSING: Final = "passing"
@@ -206,7 +209,7 @@ def _server_labels(server: Server | None, seen: RunningServer | None, hold: Held
         return frozenset()
     is_up = None if seen is None or seen.is_untried else seen.up
     return _labels(
-        None if server is None else (server.state, hold is not None),
+        None if server is None else (server.state, hold is not None, server.is_by_hand),
         is_up,
         None if seen is None else (seen.out_by_agent, seen.out_by_tracked, seen.up, seen.serves),
     )
@@ -214,7 +217,7 @@ def _server_labels(server: Server | None, seen: RunningServer | None, hold: Held
 
 @lru_cache(maxsize=1024)
 def _labels(
-    wanted: tuple[AdminState, bool] | None,
+    wanted: tuple[AdminState, bool, bool] | None,
     is_up: bool | None,  # noqa: FBT001  as in a row
     seen: tuple[AdminState, AdminState, bool, bool] | None,
 ) -> Labels:
@@ -222,10 +225,12 @@ def _labels(
     by_agent, by_tracked, passes, serves = seen or (AdminState.READY, AdminState.READY, False, False)
     found: set[str | AdminState] = {label for label, has in ((PASSING, passes), (SERVING, serves)) if has}
     if wanted is not None:
-        state, is_held = wanted
+        state, is_held, is_by_hand = wanted
         out = next((each.value for each in (by_agent, by_tracked) if each is not AdminState.READY), None)
-        shown, _ = state_of({"state": state.value, "out_by_agent": out, "up": is_up})
+        shown, _ = shown_state(state.value, out, is_up=is_up)
         found |= {ALL, state, shown, HEALTHY if shown == "up" and not is_held else UNHEALTHY}
+        if shown == "down" or is_held or is_by_hand:
+            found.add(SUSPECT)
     return frozenset(found)
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import cache
-from typing import Annotated, Any, Final, Literal, get_args, get_type_hints
+from typing import Annotated, Any, Final, Literal, final, get_args, get_type_hints
 
 from typing_extensions import TypedDict, is_typeddict
 
@@ -645,6 +645,7 @@ class Traffic(TypedDict):
 WeightReason = Literal["", "deploy", "ejected", "other_zone", "panic_mode", "slow_start", "spillover"]
 
 
+@final
 class Server(Traffic):
     """A server in the desired state."""
 
@@ -686,6 +687,7 @@ class Server(Traffic):
     """Seconds since the server came up or went down; a reload does not reset it."""
 
 
+@final
 class Leaving(TypedDict):
     """A server that is being removed."""
 
@@ -697,6 +699,7 @@ class Leaving(TypedDict):
     """Requests that the server still has; null until they are counted."""
 
 
+@final
 class TemplateServer(Traffic):
     """A static server, from `static_servers` or the template. HAProxy checks it; membership never removes it."""
 
@@ -716,6 +719,8 @@ class TemplateServer(Traffic):
     """Result of the last health check, such as L7OK; empty if there is no check."""
     down_reason: str
     """Why the server is down, such as a host name that does not resolve; empty if it is up or in maintenance."""
+    takes_over: bool
+    """True if it can take the requests of a drained server: it passes a check, has weight, and is no backup."""
 
 
 class Ejected(TypedDict):
@@ -874,6 +879,8 @@ class Service(Traffic):
     min_servers: int
     """Number of servers that should take requests, those of `canary` included: `services.min_servers`, at least 1
     unless it is a canary."""
+    expected_up: int | None
+    """Number of servers that should be up, `services.expected_up`; null if all should be."""
     check_interval_s: float | None
     """Interval between two health checks of a server that is up: `check.interval_s`, or more where there are so many
     servers that `proxy.max_checks_per_s` requires it. Null like `routing`."""
@@ -917,6 +924,8 @@ class Agent(Reachability):
     """Address of the agent's own member; null while it is not known."""
     encrypted: bool | None
     """True if gossip is encrypted; null while that is not known."""
+    alone: bool
+    """True if the agent is reachable, and lists no member but itself."""
     admits_anyone: bool
     """True if gossip is not encrypted and `policy.networks` is empty: every process that reaches the gossip port can
     serve."""
@@ -931,8 +940,67 @@ class Reading(TypedDict):
     """Why there are no figures; empty if there are."""
 
 
-class Status(TypedDict):
-    """State of the daemon, the agent, HAProxy and all services."""
+class BlockedUdp(TypedDict):
+    """The members that gossip reaches by TCP, but not by UDP."""
+
+    members: list[str]
+    """Their Serf names; at most 20."""
+    members_total: int
+    """The number of these members."""
+    ports: list[int]
+    """The gossip ports of both sides."""
+
+
+class Problem(TypedDict):
+    """Something that is wrong. `kind` and `subject` identify it while it lasts, and several entries may share them."""
+
+    kind: str
+    """The word with which `rosterd status` begins its line, such as `disk full`."""
+    subject: str
+    """The service, host, container, node or file; empty for the balancer itself."""
+    severity: Literal["ok", "warning", "critical"]
+    """What it makes of `status --check`; `ok` for a note, which does not fail the check."""
+    text: str
+    """The problem in words."""
+    remedy: str
+    """What to do: `command` and `help` as a sentence."""
+    command: str
+    """A command that shows more of the cause, or ends the problem; empty if none does."""
+    help: str
+    """The anchor of its section in `/help.html`."""
+    for_s: Annotated[float | None, VOLATILE]
+    """Seconds until it ends by itself; null if that is not known."""
+    urgent: bool
+    """True if screens put it above the others."""
+    listed: bool
+    """False if screens give it no line, since the headline or the table of services says it."""
+
+
+class Headline(TypedDict):
+    """One half of the first line of `rosterd status`."""
+
+    text: Annotated[str, VOLATILE]
+    """A few words."""
+    mood: Literal["bad", "warn", "waiting", "out", "good"]
+    """How screens mark it; `out` is out of service on purpose."""
+
+
+class Verdict(TypedDict):
+    """What is wrong with the whole balancer, whichever servers the request selects."""
+
+    severity: Literal["ok", "warning", "critical"]
+    """The result of `status --check`: that of the worst problem. `down` and `removed` do not count while a server
+    awaits its first health check."""
+    health: Headline
+    """Whether clients are served."""
+    sync: Headline
+    """Whether HAProxy runs the desired state."""
+    problems: list[Problem]
+    """The problems of the whole balancer, the urgent ones first. After 20 of a kind, one entry counts the rest."""
+
+
+class Facts(TypedDict):
+    """The status without its verdict."""
 
     version: str
     """Version of rosterd."""
@@ -1015,6 +1083,14 @@ class Status(TypedDict):
     """Files that wait for a reload, or that HAProxy rejects; empty unless `reload.watch_files` is set."""
     requested_reloads: RequestedReloads
     """What became of `rosterd reload`."""
+    blocked_udp: BlockedUdp | None
+    """Null unless the UDP packets of gossip are lost."""
+    message_error: str
+    """Why a message of `[notify]` waits; empty if none does."""
+
+
+class Status(Facts, Verdict):
+    """State of the daemon, the agent, HAProxy and all services."""
 
 
 class ServiceTraffic(TypedDict):

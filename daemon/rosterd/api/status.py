@@ -11,6 +11,7 @@ from typing import Literal, cast
 from rosterd.api import schema
 from rosterd.api.acme import acme_answer
 from rosterd.api.exclusions import (
+    MAX_NAMES,
     barred_answer,
     crashing_answer,
     damped_answer,
@@ -23,7 +24,7 @@ from rosterd.api.exclusions import (
     unmatched_answer,
     unused_tags_answer,
 )
-from rosterd.api.overview import ALL, EVERYTHING, Cut, Overview, Selection, cut
+from rosterd.api.overview import ALL, EVERYTHING, SUSPECT, Cut, Overview, Selection, cut
 from rosterd.api.schema import Ejected, Proxy, Zone
 from rosterd.api.urls import urls_of
 from rosterd.api.wording import UNKNOWN_STATE
@@ -40,6 +41,7 @@ from rosterd.model import (
     Reload,
     RunningServer,
     Runtime,
+    Status,
     Wait,
 )
 from rosterd.model.changed_files import ChangedFile, RequestedReloads
@@ -49,7 +51,7 @@ from rosterd.model.running import WAIT_SERVER
 from rosterd.policy import Held, end_of
 from rosterd.proxy.runtime_api.actions import lines_of
 from rosterd.proxy.runtime_api.master import OldWorker
-from rosterd.proxy.runtime_api.stats import Figures, Reading
+from rosterd.proxy.runtime_api.stats import NOT_ASKED, Figures, Reading
 from rosterd.reconcile.health import Health
 from rosterd.reconcile.planning.planner import Planned
 from rosterd.releases.degradation import Errors
@@ -64,6 +66,9 @@ from rosterd_node.hosts.listing import IMAGE, MAX_CONTAINERS, RELEASE
 
 MAX_LINES, MAX_FILES, MAX_HOST_NAMES, MAX_SESSIONS = 100, 100, 20, 10
 """Limits of the lists: changed lines, certificates, names of a certificate, sessions of an old worker."""
+
+MAX_JUDGED, MIN_JUDGED = 1000, 20
+"""The servers whose problems are named: the services share the first number, and each gets at least the second."""
 
 STATES = ("up", "down", UNKNOWN_STATE, "drain", "maint")
 
@@ -97,6 +102,32 @@ def server_rows(report: Report, reading: Reading, backend: Backend, names: Itera
             "down_reason": report.why_down(service, seen) if seen and not (seen.up or seen.is_untried) else "",
             "health_age_s": _health_age_s(report.health.get((service, name)), report.now, figures) if seen else None,
         }
+
+
+def rows_to_judge(overview: Overview) -> Iterator[tuple[str, schema.Server]]:
+    """Yield the first servers that may have a problem, each with its service. HAProxy is not asked for figures."""
+    report = overview.report
+    affected = [each for each in overview.backends if overview.servers_in(each.service, SUSPECT)]
+    for backend in affected:
+        names = overview.servers_in(backend.service, SUSPECT)[: max(MIN_JUDGED, MAX_JUDGED // len(affected))]
+        running = report.running.backends.get(backend.service, {}) if report.running else {}
+        for row in server_rows(report, NOT_ASKED, backend, names):
+            if (seen := running.get(row["name"])) and seen.checked and not seen.check_failure:
+                row["check"] = "OK"  # what the figures would say
+            yield backend.service, row
+
+
+def facts_to_judge(overview: Overview, frame: schema.Facts, rows: Sequence[tuple[str, schema.Server]]) -> schema.Facts:
+    """Return the frame with the `rows_to_judge` as its page."""
+    servers: dict[str, list[schema.Server]] = {}
+    for service, row in rows:
+        servers.setdefault(service, []).append(row)
+    total = sum(len(overview.servers_in(service, SUSPECT)) for service in servers)
+    return {
+        **frame,
+        "services": [{**each, "servers": servers.get(each["name"], [])} for each in frame["services"]],
+        "page": {"total": total, "next": "more" if total > len(rows) else None},
+    }
 
 
 def _weight_reason(effective: Effective | None, *, is_set_aside: bool) -> schema.WeightReason:
@@ -231,6 +262,7 @@ def _service(
         "rollback": _rollback(report, service),
         "canary": known.canaries.get(service),
         "min_servers": min_serving(settings) if settings else 1,
+        "expected_up": settings.expected_up if settings else None,
         "check_interval_s": settings.check.interval_s * factor if settings else None,
         "check_interval_factor": factor,
         "states": states,
@@ -366,6 +398,7 @@ def _template_server(report: Report, reading: Reading, service: str, server: Run
         **_traffic(figures),
         "check": figures.check if figures else None,
         "down_reason": reason if is_down else "",
+        "takes_over": report.view is not None and server.name in report.view.serving_static.get(service, ()),
     }
 
 
@@ -457,8 +490,8 @@ def _page(page: Cut) -> schema.Page:
 
 def status_frame(
     overview: Overview, reading: Reading, page: Cut, old_workers: Sequence[OldWorker] | None = ()
-) -> schema.Status:
-    """Return the whole response except the server rows."""
+) -> schema.Facts:
+    """Return the whole response except the server rows and the verdict."""
     report, serving = overview.report, overview.serving
     decision = report.decided
     added = {main: canary["serving"] for main, canary in _canaries(overview).items()}
@@ -471,7 +504,7 @@ def status_frame(
         "uptime_s": report.age_s(report.started_at),
         "ready": report.ready,
         "healthy": None if report.running is None else has_enough,
-        "agent": _agent(report),
+        "agent": _agent(overview),
         "haproxy": _proxy(report, old_workers),
         "services": services_answer(overview, reading),
         "page": _page(page),
@@ -509,6 +542,18 @@ def status_frame(
         "last_reload": _last_reload(report),
         "changed_files": [_changed_file(report, each) for each in report.changed_files],
         "requested_reloads": _requested_reloads(report.requested_reloads),
+        "blocked_udp": _blocked_udp(report),
+        "message_error": report.message_error,
+    }
+
+
+def _blocked_udp(report: Report) -> schema.BlockedUdp | None:
+    if (found := report.blocked_udp) is None:
+        return None
+    return {
+        "members": list(found.members[:MAX_NAMES]),
+        "members_total": len(found.members),
+        "ports": list(found.ports[:MAX_NAMES]),
     }
 
 
@@ -527,7 +572,9 @@ def _requested_reloads(requests: RequestedReloads) -> schema.RequestedReloads:
     }
 
 
-def _agent(report: Report) -> schema.Agent:
+def _agent(overview: Overview) -> schema.Agent:
+    report = overview.report
+    listed = len(report.table.entries) - len(overview.members.get((ALL, Status.UNSEEN.value), ()))
     return {
         "reachable": not report.agent_error,
         "state_age_s": report.age_s(report.agent_since),
@@ -536,6 +583,7 @@ def _agent(report: Report) -> schema.Agent:
         "health_score": report.health_score,
         "address": str(report.own_address) if report.own_address else None,
         "encrypted": report.encrypted,
+        "alone": not report.agent_error and listed == 1,
         "admits_anyone": report.admits_anyone,
         "error": report.agent_error,
     }

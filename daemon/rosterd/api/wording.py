@@ -10,11 +10,18 @@ from collections import Counter
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
-from typing import Any
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from rosterd.api import acme_wording
 
+if TYPE_CHECKING:
+    from rosterd.api import schema
+
 Json = Mapping[str, Any]
+"""A log event, whose fields depend on its name."""
+
+ServerRow: TypeAlias = "schema.Server | schema.TemplateServer"
+AnyRow: TypeAlias = "ServerRow | schema.Leaving"
 
 UNKNOWN = "-"
 UNKNOWN_STATE = "unknown"
@@ -58,6 +65,10 @@ def counted(number: int, noun: str) -> str:
     return f"{number} {noun}{'' if number == 1 else 's'}"
 
 
+def and_more(first: str, total: int) -> str:
+    return f"{first} and {total - 1} more" if total > 1 else first
+
+
 def _figure(number: int | None) -> str:
     return UNKNOWN if number is None else str(number)
 
@@ -69,16 +80,26 @@ def _tags(tags: Mapping[str, str]) -> str:
 # --- states -----------------------------------------------------------------------------------------------------
 
 
-def state_of(row: Json) -> tuple[str, Mood]:
+def state_of(row: ServerRow) -> tuple[str, Mood]:
     """Return the state of a server."""
-    if row["state"] != "ready":
-        return row["state"], Mood.OUT
-    if out := row.get("out_by_agent") or row.get("out_by_tracked"):
-        return out, Mood.OUT
-    return _BY_CHECK[row["up"]]
+    member = as_member(row)
+    out = member.get("out_by_agent") or member.get("out_by_tracked") if member else None
+    return shown_state(row["state"], out, is_up=row["up"])
 
 
-def is_on_standby(row: Json) -> bool:
+def shown_state(wanted: str, out: str | None, *, is_up: bool | None) -> tuple[str, Mood]:
+    """Return the state of a server from its parts. `out` is what its agent or a tracked server has set."""
+    if wanted != "ready":
+        return wanted, Mood.OUT
+    return (out, Mood.OUT) if out else _BY_CHECK[is_up]
+
+
+def as_member(row: ServerRow) -> schema.Server | None:
+    """Return the row if it is that of a member's server, and None for a static server."""
+    return row if "kept" in row else None
+
+
+def is_on_standby(row: ServerRow) -> bool:
     """True for a server that a deploy keeps out of the traffic. It may be starting, or have no checks meanwhile."""
     return bool(row["state"] == "ready" and row.get("weight_reason") == "deploy")
 
@@ -94,7 +115,7 @@ _PHASES = {
 }
 
 
-def deploy_lines(status: Json) -> Iterator[str]:
+def deploy_lines(status: schema.Facts) -> Iterator[str]:
     """Yield a line for each running deploy."""
     for row in (row for row in status.get("deploys", ()) if not row["abandoned"]):
         line = f"{row['name']}: {_PHASES.get(row['phase'], row['phase'])}"
@@ -105,54 +126,78 @@ def deploy_lines(status: Json) -> Iterator[str]:
         yield line
 
 
-def why_down(row: Json) -> str:
+def why_down(row: ServerRow) -> str:
     result, reason = row.get("check") or "", row.get("down_reason") or ""
     if result.endswith("OK") and not reason.startswith("health check overdue"):
         return "health check passed: still recovering, or set down by an agent check or command"
     return reason or f"health check failed{f': {result}' if result else ''}"
 
 
-def static_servers(service: Json) -> Sequence[Json]:
-    rows: Sequence[Json] = service.get("template_servers", ())
-    return rows
+def static_servers(service: schema.Service) -> Sequence[schema.TemplateServer]:
+    return service.get("template_servers", ())
 
 
-def states_in(service: Json) -> Counter[str]:
+def servers_of(service: schema.Service) -> list[ServerRow]:
+    """Return the listed servers, static ones included."""
+    return [*service["servers"], *static_servers(service)]
+
+
+def states_in(service: schema.Service) -> Counter[str]:
     """Count a service's servers by state, including static ones and those that the response does not list."""
-    states = Counter(service.get("states") or (state_of(row)[0] for row in service["servers"]))
+    counts = cast("Mapping[str, int] | None", service.get("states"))
+    states = Counter(counts or (state_of(row)[0] for row in service["servers"]))
     states.update(state_of(row)[0] for row in static_servers(service))
     return states
 
 
-def is_declared(service: Json) -> bool:
+def surplus_up(service: schema.Service) -> int:
+    """Return how many more servers are up than `expected_up`; negative if fewer are, and 0 without that key."""
+    expected = service.get("expected_up")
+    return states_in(service)["up"] - expected if expected else 0
+
+
+def expects_down(service: schema.Service) -> bool:
+    """True if the servers that are down should be, as a database's replicas: `expected_up` others are up."""
+    return bool(service.get("expected_up")) and surplus_up(service) >= 0
+
+
+def failed_in(service: schema.Service) -> int:
+    """Count the servers that are down although they should be up."""
+    return 0 if expects_down(service) else states_in(service)["down"]
+
+
+def is_declared(service: schema.Service) -> bool:
     return service.get("source") == "declared"
 
 
-def canary_of(service: Json) -> str:
+def canary_of(service: schema.Service) -> str:
     """Return the service that takes this one's requests while it has no healthy server; empty for no canary."""
-    return (service.get("routing") or {}).get("canary_of") or ""
+    routing = service.get("routing")
+    return (routing.get("canary_of") or "") if routing else ""
 
 
-def canary_serving(service: Json) -> int:
+def canary_serving(service: schema.Service) -> int:
     """Return the number of the servers of its canary that take requests."""
-    return int((service.get("canary") or {}).get("serving", 0))
+    canary = service.get("canary")
+    return canary["serving"] if canary else 0
 
 
-def is_switched(service: Json) -> bool:
+def is_switched(service: schema.Service) -> bool:
     """True if its canary takes all requests by the settings, so that the service needs no server."""
-    return canary_serving(service) > 0 and service["canary"]["percent"] == 100
+    canary = service.get("canary")
+    return canary is not None and canary["serving"] > 0 and canary["percent"] == 100
 
 
-def has_only_canary_up(service: Json) -> bool:
+def has_only_canary_up(service: schema.Service) -> bool:
     """True if a canary that should get a part of the requests takes all of them."""
     return canary_serving(service) > 0 and service["serving"] == 0 and not is_switched(service)
 
 
-def is_removed(service: Json) -> bool:
+def is_removed(service: schema.Service) -> bool:
     return bool(service.get("removed"))
 
 
-def is_down(service: Json) -> bool:
+def is_down(service: schema.Service) -> bool:
     """True if the service's requests fail because no server takes them, although one should."""
     if canary_of(service) or canary_serving(service) or is_removed(service):
         return False
@@ -162,20 +207,22 @@ def is_down(service: Json) -> bool:
     return not (service["leaving"] or states["up"] or states[UNKNOWN_STATE])
 
 
-def has_too_few(service: Json) -> bool:
-    if service.get("serving") is None or canary_of(service) or is_removed(service):
+def has_too_few(service: schema.Service) -> bool:
+    serving = service.get("serving")
+    if serving is None or canary_of(service) or is_removed(service):
         return False
-    return bool(service["serving"] + canary_serving(service) < service["min_servers"])
+    return serving + canary_serving(service) < service["min_servers"]
 
 
-def has_only_static_up(service: Json) -> bool:
+def has_only_static_up(service: schema.Service) -> bool:
     """True if static servers, such as a maintenance page, serve in place of the members that the service matches."""
     up = sum(state_of(row)[1] is Mood.GOOD for row in static_servers(service))
-    has_match = (service.get("routing") or {}).get("match") != {}
+    routing = service.get("routing")
+    has_match = routing is None or routing["match"] != {}
     return 0 < up == states_in(service)["up"] and has_match and not is_switched(service)
 
 
-def service_state(service: Json) -> tuple[str, Mood]:
+def service_state(service: schema.Service) -> tuple[str, Mood]:
     states = states_in(service)
     for applies, state, mood in (
         (is_down(service), "down", Mood.BAD),
@@ -187,14 +234,20 @@ def service_state(service: Json) -> tuple[str, Mood]:
         if applies:
             return state, mood
     limited = any(map(service.get, ("degraded", "ejected", "checks_ignored"))) or has_too_few(service)
-    if states["down"] or limited or has_only_static_up(service) or has_only_canary_up(service):
+    if (
+        failed_in(service)
+        or surplus_up(service)
+        or limited
+        or has_only_static_up(service)
+        or has_only_canary_up(service)
+    ):
         return "degraded", Mood.WARN
     if states["up"]:
         return "healthy", Mood.GOOD
     return (UNKNOWN_STATE, Mood.WAITING) if states[UNKNOWN_STATE] else ("idle", Mood.OUT)
 
 
-def worst_first(services: Sequence[Json]) -> Sequence[Json]:
+def worst_first(services: Sequence[schema.Service]) -> Sequence[schema.Service]:
     return sorted(services, key=lambda service: min(_RANKS[service_state(service)[1]], _RANKS[Mood.OUT]))
 
 
@@ -249,45 +302,52 @@ class Search:
     service: str = ""
     start: int = 0
 
-    def finds(self, row: Json, service: str) -> bool:
+    def finds(self, row: AnyRow, service: str) -> bool:
         if not self.words:
             return True
         state = "leaving" if "leaving_for_s" in row else state_of(row)[0]
         line = f"{service} {row['name']} {row.get('address')}:{row.get('port')} {state} {row.get('down_reason', '')}"
         return all(word in line.lower() for word in self.words)
 
-    def finds_service(self, service: Json) -> bool:
-        name, rows = _searched(service), (*service["servers"], *static_servers(service), *service["leaving"])
+    def finds_service(self, service: schema.Service) -> bool:
+        name, rows = _searched(service), _all_rows(service)
         return all(word in name.lower() for word in self.words) or any(self.finds(row, name) for row in rows)
 
 
 EVERYTHING = Search()
 
 
-def _searched(service: Json) -> str:
+def _all_rows(service: schema.Service) -> list[AnyRow]:
+    return [*servers_of(service), *service["leaving"]]
+
+
+def _searched(service: schema.Service) -> str:
     """Return the words by which a search finds a service, and with it all its servers."""
-    routing = service.get("routing") or {}
+    routing = service.get("routing")
+    routes = [*routing["hosts"], *routing.get("paths", ())] if routing else []
     source = ["declared"] if is_declared(service) else []
-    return " ".join([service["name"], *routing.get("hosts", ()), *routing.get("paths", ()), *source])
+    return " ".join([service["name"], *routes, *source])
 
 
 def service_lines(
-    service: Json, max_servers: int, hidden: Container[Mood] = (), search: Search = EVERYTHING
+    service: schema.Service, max_servers: int, hidden: Container[Mood] = (), search: Search = EVERYTHING
 ) -> ServiceLines:
     """Return a service with at most `max_servers` servers, worst first. Those of a `hidden` mood are only counted."""
     ejected = {row["server"] for row in service.get("ejected", ())}
-    rows = [*service["servers"], *static_servers(service)]
+    rows = servers_of(service)
 
-    def mood_of(row: Json) -> Mood:
+    def mood_of(row: AnyRow) -> Mood:
         return Mood.OUT if "leaving_for_s" in row else Mood.WARN if row["name"] in ejected else state_of(row)[1]
 
     words = _searched(service)
-    candidates = (row for row in (*rows, *service["leaving"]) if search.finds(row, words))
+    candidates = (row for row in _all_rows(service) if search.finds(row, words))
     found = sorted((row for row in candidates if mood_of(row) not in hidden), key=lambda row: _RANKS[mood_of(row)])
     states, static = states_in(service), {row["name"] for row in static_servers(service)}
     up = [row for row in rows if mood_of(row) is Mood.GOOD] if len(rows) == states.total() <= MAX_WITH_SHARES else []
     shown = found[search.start : search.start + max_servers]
     lines = tuple(_server_line(row, up, is_static=row["name"] in static) for row in shown)
+    if expects_down(service):
+        lines = tuple(replace(line, mood=Mood.OUT) if line.mood is Mood.BAD else line for line in lines)
     total = len(found) if search.words else states.total() + len(service["leaving"])
     routing = service.get("routing")
     return ServiceLines(
@@ -308,13 +368,13 @@ def service_lines(
     )
 
 
-def no_services(status: Json) -> str:
+def no_services(status: schema.Facts) -> str:
     """Return what stands in place of the services. A ready balancer can be without any only if members declare them."""
     how = " Members declare them with the tag hosts (label rosterd.hosts)."
     return f"No services yet.{how if status['ready'] else ''}"
 
 
-def _route(routing: Json) -> str:
+def _route(routing: schema.Routing) -> str:
     """Return which requests reach a service; a TCP service has only its address."""
     if routing.get("canary_of"):
         return f"{routing.get('canary_percent') or 0:g}% of {routing['canary_of']}"
@@ -325,27 +385,29 @@ def _route(routing: Json) -> str:
     return named or str(routing["bind"])
 
 
-def _setup(routing: Json) -> str:
+def _setup(routing: schema.Routing) -> str:
     source = f"members with {_tags(routing['match'])}" if routing["match"] else "static"
     stripped = " The path prefix is stripped." if routing.get("strip_path") else ""
     return f"Listens on {routing['bind']}.{stripped} Servers: {source}. Algorithm: {routing['balance']}."
 
 
-def _versions(service: Json) -> Iterator[str]:
-    for word in ("release", "image"):
-        if values := service.get(f"{word}s"):
+def _versions(service: schema.Service) -> Iterator[str]:
+    for word, values in ("release", service.get("releases")), ("image", service.get("images")):
+        if values:
             yield f"{word} {' and '.join(values)}"
 
 
-def _service_notes(service: Json) -> Iterator[str]:
+def _service_notes(service: schema.Service) -> Iterator[str]:
     if service.get("maintenance"):
         yield "in maintenance: every request gets 503"
     if degraded := service.get("degraded"):
         yield f"{degraded['error_ratio']:.0%} of the last {degraded['requests']:,} requests got a 5xx response"
     if has_too_few(service) and not is_down(service):
         yield f"below min_servers = {service['min_servers']}"
-    if is_switched(service) or has_only_canary_up(service):
-        yield f"{service['canary']['name']} takes all requests"
+    if expected := service.get("expected_up"):
+        yield f"{expected} expected up"
+    if (canary := service.get("canary")) and (is_switched(service) or has_only_canary_up(service)):
+        yield f"{canary['name']} takes all requests"
     if (left_s := service.get("forgotten_in_s")) is not None:
         yield f"forgotten in {duration(left_s)}"
     if service.get("waiting"):
@@ -357,25 +419,29 @@ def _service_notes(service: Json) -> Iterator[str]:
         yield ", then ".join([f"prefers {zone['name']}", *(others if len(others) > 1 else ())])
 
 
-def _server_line(row: Json, up: Sequence[Json], *, is_static: bool) -> ServerLine:
+def _server_line(row: AnyRow, up: Sequence[ServerRow], *, is_static: bool) -> ServerLine:
     """Return a server's cells; `up` are the servers that share the traffic."""
     if "leaving_for_s" in row:
-        since, active = duration(row["leaving_for_s"]), _figure(row["sessions"])
+        leaving = cast("schema.Leaving", row)
+        since, active = duration(leaving["leaving_for_s"]), _figure(leaving["sessions"])
         return ServerLine(row["name"], "", "leaving", Mood.OUT, "", "0", since, active, UNKNOWN, UNKNOWN)
     state, mood = state_of(row)
     if mood is Mood.GOOD and row.get("weight_reason") == "ejected":
         state, mood = "ejected", Mood.WARN
     if is_on_standby(row):
         state, mood = "standby", Mood.OUT
-    address = row["address"] or UNKNOWN
+    address, member = row["address"] or UNKNOWN, as_member(row)
+    notes = [*_member_notes(member, state)] if member else []
+    if state == "down":
+        notes.append(why_down(row))
     line = ServerLine(
         name=row["name"],
         address=f"[{address}]:{row['port']}" if ":" in address else f"{address}:{row['port']}",
         state=state,
         mood=mood,
-        note=", ".join([*_server_notes(row, state), *(["static"] if is_static else [])]),
+        note=", ".join([*notes, *(["static"] if is_static else [])]),
         weight=str(_weight(row)),
-        since=duration(row.get("health_age_s")),
+        since=duration(member.get("health_age_s") if member else None),
         active=_active(row),
         rate=_figure(row.get("rate_per_s")),
         errors=_figure(row.get("errors")),
@@ -389,7 +455,7 @@ def _server_line(row: Json, up: Sequence[Json], *, is_static: bool) -> ServerLin
     return replace(line, weight_share=_share(_weight(row), weight), rate_share=_share(row.get("rate_per_s") or 0, rate))
 
 
-def _server_notes(row: Json, state: str) -> Iterator[str]:
+def _member_notes(row: schema.Server, state: str) -> Iterator[str]:
     if row.get("kept"):
         left = row.get("kept_for_s")
         yield f"kept: {row['kept']}{'' if left is None else f' ({duration(left)} left)'}"
@@ -401,17 +467,15 @@ def _server_notes(row: Json, state: str) -> Iterator[str]:
         yield "follows a tracked server"
     if (reason := row.get("weight_reason")) and reason != state:
         yield reason.replace("_", " ")
-    if state == "down":
-        yield why_down(row)
 
 
-def _active(row: Json) -> str:
+def _active(row: schema.Traffic) -> str:
     """Return the requests in progress, and behind a plus sign the queued ones."""
     return f"{_figure(row.get('sessions'))}{f' +{queue}' if (queue := row.get('queue')) else ''}"
 
 
-def _weight(row: Json) -> int:
-    weight: int | None = row.get("running_weight")
+def _weight(row: ServerRow) -> int:
+    weight = row.get("running_weight") if "kept" in row else None
     return row["weight"] if weight is None else weight
 
 
@@ -419,16 +483,14 @@ def _share(part: int, whole: int) -> str:
     return f"{part / whole:.0%}" if whole else ""
 
 
-def recent_figures(series: Json | None, slot_s: int, *, is_tcp: bool) -> tuple[str, Mood, str]:
+def recent_figures(series: schema.ServiceTraffic | None, slot_s: int, *, is_tcp: bool) -> tuple[str, Mood, str]:
     """Return a service's share of 5xx responses in the last minute, its mood, and the latency.
 
     `series` is the service's entry in `/v1/traffic`. HAProxy measures neither figure for a TCP service.
     """
     last = -ERROR_WINDOW_S // slot_s
-    requests, errors, times = (
-        [value for value in series[key][last:] if value is not None] if series else []
-        for key in ("requests", "server_errors", "mean_ms")
-    )
+    columns = (series["requests"], series["server_errors"], series["mean_ms"]) if series else ([], [], [])
+    requests, errors, times = ([value for value in column[last:] if value is not None] for column in columns)
     if not sum(requests) or (is_tcp and not any((*errors, *times))):
         return UNKNOWN, Mood.GOOD, UNKNOWN
     ratio = min(1.0, sum(errors) / sum(requests))
@@ -441,7 +503,7 @@ def recent_figures(series: Json | None, slot_s: int, *, is_tcp: bool) -> tuple[s
 # --- the balancer -----------------------------------------------------------------------------------------------
 
 
-def details_of(status: Json) -> Iterator[tuple[str, str]]:
+def details_of(status: schema.Facts) -> Iterator[tuple[str, str]]:
     """Yield the state of the balancer's own parts, each with a title."""
     agent, proxy, last = status["agent"], status["haproxy"], status["last_reload"]
     yield "HAProxy", _connection(proxy, f"version {proxy['version']}, pid {proxy['pid']}")
@@ -460,17 +522,17 @@ def details_of(status: Json) -> Iterator[tuple[str, str]]:
     yield "rosterd", f"version {status['version']}, pid {status['pid']}, up {duration(status['uptime_s'])}"
 
 
-def errors_window(status: Json) -> str:
+def errors_window(status: schema.Facts) -> str:
     """Return since when HAProxy has counted the errors of servers."""
     return "since start" if status["haproxy"].get("keeps_counters") else "since reload"
 
 
-def _connection(row: Json, facts: str) -> str:
+def _connection(row: schema.Reachability, facts: str) -> str:
     since = duration(row["state_age_s"])
     return f"{facts}, connected for {since}" if row["reachable"] else f"unreachable for {since}: {row['error']}"
 
 
-def _configuration(status: Json) -> str:
+def _configuration(status: schema.Facts) -> str:
     """Return what is pending, and the digest by which two balancers can be compared."""
     pending = {"nothing": "applied", "runtime": "runtime update pending", "reload": "reload pending"}
     file = "" if status["file"]["in_sync"] else ", file write pending"
@@ -478,31 +540,35 @@ def _configuration(status: Json) -> str:
     return f"{pending.get(status['plan']['action'], 'unknown')}{file}, servers digest {digest}"
 
 
-def _old_worker(worker: Json) -> str:
+def _old_worker(worker: schema.OldWorker) -> str:
     text = f"pid {worker['pid']}, replaced {duration(worker['old_for_s'])} ago"
     if worker["connections"] is None:
         return f"{text}, not responding"
-    text += f", {counted(worker['connections'], 'connection')}, {counted(worker['sessions'], 'session')}"
+    text += f", {counted(worker['connections'], 'connection')}, {counted(worker['sessions'] or 0, 'session')}"
     for first in worker["oldest_sessions"][:1]:
         target = "/".join(filter(None, (first["service"], first["server"])))
         text += f", the oldest from {first['client']} to {target} for {duration(first['age_s'])}"
     return text
 
 
-def _certificates(status: Json) -> str:
-    found = status.get("certificates") or {"total": 0, "files": []}
+def certificates_in(status: schema.Facts) -> schema.Certificates:
+    return status.get("certificates", {"total": 0, "valid": 0, "files": []})
+
+
+def _certificates(status: schema.Facts) -> str:
+    found = certificates_in(status)
     dated = [row for row in found["files"] if row["expires_in_s"] is not None]
     if not dated:
         return "none in use" if found["total"] else ""
-    first = min(dated, key=lambda row: float(row["expires_in_s"]))
-    left_s = first["expires_in_s"]
-    expiry = f"expires in {duration(left_s)}" if left_s > 0 else f"expired on {first['expires_at'][:10]}"
+    first = min(dated, key=lambda row: row["expires_in_s"] or 0)
+    left_s, day = first["expires_in_s"] or 0, (first["expires_at"] or "")[:10]
+    expiry = f"expires in {duration(left_s)}" if left_s > 0 else f"expired on {day}"
     unused = len(found["files"]) - len(dated)  # such as the folder itself, with its error
     return f"{counted(found['total'] - unused, 'file')}, {first['file']} {expiry}"
 
 
-def _unmatched(status: Json) -> str:
-    found = status.get("unmatched") or {"total": 0, "members": ()}
+def _unmatched(status: schema.Facts) -> str:
+    found = status.get("unmatched", {"total": 0, "members": []})
     shown = [f"{row['node']} ({_tags(row['tags']) or 'no such tag'})" for row in found["members"]]
     more = found["total"] - len(shown)
     return ", ".join([*shown, f"{more} more"] if more > 0 else shown)
@@ -522,7 +588,7 @@ BALANCER_TITLES = (
 )
 
 
-def balancer_cells(row: Json) -> tuple[str, ...]:
+def balancer_cells(row: schema.Balancer) -> tuple[str, ...]:
     if not row["answers"]:
         return row["name"], row["address"], "unreachable", *([UNKNOWN] * 7)
     return (
@@ -534,6 +600,6 @@ def balancer_cells(row: Json) -> tuple[str, ...]:
         row.get("rules_digest") or UNKNOWN,
         row.get("settings_digest") or UNKNOWN,
         str(row["members"]),
-        row["version"],
+        row["version"] or UNKNOWN,
         row["haproxy"] or UNKNOWN,
     )

@@ -10,16 +10,21 @@ import json
 import os
 import sys
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from rich.cells import cell_len, set_cell_size
 
-from rosterd.api import problems, wording
+from rosterd.api import wording
 from rosterd.api.changes import mood_of, sentence
+from rosterd.api.problems import kinds
+from rosterd.api.problems.verdict import verdict_of
 from rosterd.api.wording import BALANCER_TITLES, UNKNOWN, Json, Mood, ServerLine, ServiceLines, balancer_cells, duration
 from rosterd.cli.names import shortened
 from rosterd.escaping import escaped
 from rosterd_node import advice
+
+if TYPE_CHECKING:
+    from rosterd.api import schema
 
 Part: TypeAlias = tuple[str, str]
 """A printable text and its style, such as `bold red`."""
@@ -32,7 +37,7 @@ _MARKS = {Mood.WARN: "!", Mood.BAD: "!!"}
 
 _ENVELOPE = frozenset({"id", "time", "event", "level", "trace"})
 
-MAX_CHECK_TROUBLES = 3
+MAX_CHECK_PROBLEMS = 3
 
 
 def width_of(text: str) -> int:
@@ -78,7 +83,7 @@ def print_event_json(event: Mapping[str, Any]) -> None:
     print(json.dumps(event), flush=True)  # noqa: T201  as above
 
 
-def print_members(answer: Mapping[str, Any]) -> None:
+def print_members(answer: schema.Members) -> None:
     rows: list[tuple[str, ...]] = [("NODE", "NAME", "STATUS", "SINCE", "ADDRESS", "ROLE", "TAGS")]
     for row in answer["members"]:
         shown = sorted((key, value) for key, value in row["tags"].items() if key not in ("role", "node"))
@@ -96,51 +101,55 @@ def _print_table(rows: Sequence[tuple[str, ...]]) -> None:
         print("  ".join(map(fitted, cells, widths)).rstrip())  # noqa: T201  as above
 
 
-def print_balancers(answer: Mapping[str, Any]) -> None:
+def print_balancers(answer: schema.Balancers) -> None:
     titles = tuple(title.upper() for title in BALANCER_TITLES)
     _print_table([titles, *(tuple(map(escaped, balancer_cells(row))) for row in answer["balancers"])])
     for difference in answer["differences"]:
         _print_line(f"! {difference['text']}")
 
 
-def print_status(answer: Json, hidden: Container[Mood] = ()) -> None:
+def print_status(answer: schema.Status, hidden: Container[Mood] = ()) -> None:
     """Print the verdict, the problems, the servers and the details. Servers of a `hidden` mood are only counted."""
     services = [wording.service_lines(each, sys.maxsize, hidden) for each in answer["services"]]
-    print_lines([verdict_line(answer), *trouble_lines(answer, {problems.KEPT}), ()])
+    print_lines([verdict_line(answer), *problem_lines(answer, {kinds.KEPT.word}), ()])
     print_lines(server_table(answer, services, is_wide=True))
     if more := sum(each.more for each in services):
         _print_line(f"{wording.counted(more, 'more server')} not shown")
     print_lines([(), *([(f"{title:<12}", "dim"), (escaped(text), "")] for title, text in wording.details_of(answer))])
 
 
-def print_unhealthy(answer: Json) -> None:
+def print_unhealthy(answer: schema.Status) -> None:
     print_status(answer, {Mood.GOOD})
 
 
-def print_check(answer: Json) -> None:
+def print_check(answer: schema.Status) -> None:
     """Print one line in the format of monitoring plugins."""
-    word = ("OK", "WARNING", "CRITICAL")[problems.severity_of(answer)]
-    found = [f"{trouble.kind}: {trouble.text}" for trouble in problems.troubles_of(answer)]
-    _print_line(f"{word}: {'; '.join([plain(verdict_line(answer)), *found[:MAX_CHECK_TROUBLES]])}")
+    verdict = verdict_of(answer)
+    word = verdict["severity"].upper()
+    found = [f"{each['kind']}: {each['text']}" for each in verdict["problems"] if each["listed"]]
+    _print_line(f"{word}: {'; '.join([plain(verdict_line(answer)), *found[:MAX_CHECK_PROBLEMS]])}")
 
 
-def verdict_line(status: Json) -> Line:
-    health, sync = problems.health_of(status), problems.sync_of(status)
-    return (escaped(health.text), STYLES[health.mood]), (", ", ""), (sync.text, STYLES[sync.mood])
+def verdict_line(status: schema.Status) -> Line:
+    verdict = verdict_of(status)
+    health, sync = (
+        (escaped(each["text"]), STYLES[Mood(each["mood"])]) for each in (verdict["health"], verdict["sync"])
+    )
+    return health, (", ", ""), sync
 
 
-def trouble_lines(status: Json, omitted: Container[str]) -> Iterator[Line]:
+def problem_lines(status: schema.Status, omitted: Container[str]) -> Iterator[Line]:
     for line in wording.deploy_lines(status):
         yield ("deploy: ", STYLES[Mood.WAITING]), (escaped(line), "")
-    for trouble in problems.troubles_of(status):
-        if trouble.kind not in omitted:
-            left = "" if trouble.for_s is None else f" ({duration(trouble.for_s)} left)"
-            style = STYLES[Mood.BAD if trouble.urgent else Mood.WARN]
-            yield (f"{trouble.kind}: ", style), (escaped(trouble.text) + left, "")
+    for problem in verdict_of(status)["problems"]:
+        if problem["listed"] and problem["kind"] not in omitted:
+            left = "" if problem["for_s"] is None else f" ({duration(problem['for_s'])} left)"
+            style = STYLES[Mood.BAD if problem["urgent"] else Mood.WARN]
+            yield (f"{problem['kind']}: ", style), (escaped(problem["text"]) + left, "")
 
 
 def server_table(
-    status: Json,
+    status: schema.Status,
     services: Sequence[ServiceLines],
     *,
     is_wide: bool,
@@ -204,7 +213,7 @@ def _about(server: ServerLine, indent: int, *, is_wide: bool) -> Line:
     return [(escaped(f"{first and f'{first}  ':<{indent}}{second}".rstrip()), "")]
 
 
-def print_states(answer: Mapping[str, Any]) -> None:
+def print_states(answer: schema.States) -> None:
     """Print the nodes that have the requested state; the command reports the others on standard error."""
     does = {"ready": "is ready", "drain": "drains", "maint": "is in maintenance"}[answer["state"]]
     for row in answer["nodes"]:
@@ -224,7 +233,7 @@ def print_keys(answer: Mapping[str, Any]) -> None:
         _print_line(f"away: {', '.join(answer['away'])}")
 
 
-def print_explanation(answer: Mapping[str, Any]) -> None:
+def print_explanation(answer: schema.Explanation) -> None:
     name = answer["node"] if answer["name"] in {None, answer["node"]} else f"{answer['node']} ({answer['name']})"
     what_if = answer["what_if"]
     gets, by = ("would get", f" with {what_if}") if what_if else ("gets", "")
@@ -250,7 +259,7 @@ def print_replay(answer: Mapping[str, Any]) -> None:
     _print_line(f"{answer['decisions']} decisions made again, {number or 'no'} difference{'s' * (number != 1)}")
 
 
-def print_plan(answer: Mapping[str, Any]) -> None:
+def print_plan(answer: schema.DryRun) -> None:
     _print_line(answer["action"])
     for reason in answer["reasons"]:
         _print_line(f"  {reason['kind']}: {reason['detail']}")

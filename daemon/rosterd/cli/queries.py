@@ -15,18 +15,21 @@ import tomllib
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import urlencode
 
 import click
 
 from rosterd import compat
 from rosterd.admin.client import DEADLINE_S, ask, follow
-from rosterd.api.problems import severity_of
+from rosterd.api.problems.verdict import severity_of
 from rosterd.errors import DaemonUnreachable, RosterdError, SettingsError
 from rosterd.paths import ADMIN_LISTEN, ENV_PREFIX, override_files
 from rosterd.system.files import read_text
 from rosterd_node import advice
+
+if TYPE_CHECKING:
+    from rosterd.api import schema
 
 COMPARISON_WITHIN_S = 10.0
 """The daemon may have to finish an earlier comparison first, and each waits for balancers that do not respond."""
@@ -91,7 +94,7 @@ RETRY_S = 1.0
 """Time between two attempts to follow the events of a daemon that does not respond."""
 
 MAX_TROUBLED = 1000
-"""Number of unhealthy servers that `status --check` considers."""
+"""Number of unhealthy servers that `status --check` considers, if the daemon gives no verdict."""
 
 CRITICAL, UNKNOWN = 2, 3
 """Exit codes of monitoring plugins, beside 0 (OK) and 1 (WARNING)."""
@@ -111,7 +114,7 @@ ACTS = frozenset(
 )
 """The events of the audit log: commands, manual overrides on HAProxy's socket, and file edits."""
 
-Show = Callable[[Mapping[str, Any]], None]
+Show = Callable[[Any], None]
 
 
 def members(settings_file: Path | None, selected: Mapping[str, str], show: Show) -> int:
@@ -125,7 +128,7 @@ def status(settings_file: Path | None, selected: Mapping[str, str], show: Show) 
 
     `selected` are parameters of `/v1/status`: the servers that are shown.
     """
-    response = ask_daemon(settings_file, _path("/v1/status", selected))
+    response = ask_status(settings_file, **selected)
     severity = severity_of(response)
     show(response)
     return 1 if severity == CRITICAL else 0
@@ -153,16 +156,16 @@ def balancers(settings_file: Path | None, show: Show) -> int:
 def check_status(settings_file: Path | None, show: Show) -> int:
     """Show the daemon's status for a monitoring system; return its code of 0 to 3."""
     try:
-        response = ask_daemon(settings_file, f"/v1/status?state=unhealthy&limit={MAX_TROUBLED}")
+        response = ask_status(settings_file, state="unhealthy", limit=str(MAX_TROUBLED))
         show(response)
-        return severity_of(response)
+        return severity_of(response).value
     except RosterdError as error:
         click.echo(f"UNKNOWN: {error}")
         return UNKNOWN
 
 
 def running_versions(settings_file: Path | None) -> Mapping[str, str | None]:
-    response = ask_daemon(settings_file, "/v1/status?limit=1")
+    response = ask_status(settings_file, limit="1")
     return {"daemon": response["version"], "haproxy": response["haproxy"]["version"]}
 
 
@@ -219,7 +222,7 @@ def _newest_events(settings_file: Path | None, kinds: Collection[str], limit: in
 
 def override_guard(settings_file: Path | None) -> int:
     """Send the daemon the signal to override the isolation guard; return 1 if the guard is not engaged."""
-    response = ask_daemon(settings_file, "/v1/status?limit=1")
+    response = ask_status(settings_file, limit="1")
     if not response["guard"]:
         click.echo("rosterd: the guard is not engaged", err=True)
         return 1
@@ -239,6 +242,11 @@ def signal_daemon(pid: int, number: int) -> None:
         raise DaemonUnreachable(
             f"rosterd cannot be signalled (process {pid}: {error.strerror}): run this on its host, as its user or root"
         ) from error
+
+
+def ask_status(settings_file: Path | None, **parameters: str) -> schema.Status:
+    """Return `/v1/status` with these parameters. Raises what `ask_daemon` does."""
+    return cast("schema.Status", ask_daemon(settings_file, _path("/v1/status", parameters)))
 
 
 def ask_daemon(settings_file: Path | None, path: str, within_s: float = DEADLINE_S) -> dict[str, Any]:

@@ -24,14 +24,16 @@ from math import ceil
 from pathlib import Path
 from shutil import get_terminal_size
 from threading import Thread
+from typing import TYPE_CHECKING, cast
 
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.live import Live
 from rich.text import Text
 
 from rosterd.admin.client import ask
-from rosterd.api import problems, wording
+from rosterd.api import wording
 from rosterd.api.changes import changes
+from rosterd.api.problems import kinds
 from rosterd.api.wording import Json, Mood, ServiceLines, counted
 from rosterd.cli.output import (
     STYLES,
@@ -40,8 +42,8 @@ from rosterd.cli.output import (
     fitted,
     plain,
     print_lines,
+    problem_lines,
     server_table,
-    trouble_lines,
     verdict_line,
     width_of,
 )
@@ -49,6 +51,9 @@ from rosterd.cli.queries import AdminAddress, admin_of
 from rosterd.errors import DaemonUnreachable
 from rosterd.escaping import escaped
 from rosterd_node import advice
+
+if TYPE_CHECKING:
+    from rosterd.api import schema
 
 READ_EVENTS = 500
 """A deploy has about eight for each server."""
@@ -69,9 +74,9 @@ class LastAnswer:
 
     admin: AdminAddress
     at: str = ""
-    status: Json | None = None
+    status: schema.Status | None = None
     events: Sequence[Json] = ()
-    traffic: Json | None = None
+    traffic: schema.TrafficHistory | None = None
     error: str = ""
 
 
@@ -90,27 +95,27 @@ def run(settings_file: Path | None, interval_s: float, count: int | None) -> int
     return 0
 
 
-def whole_status(admin: AdminAddress) -> Json:
-    return ask(admin, "/v1/status")
+def whole_status(admin: AdminAddress) -> schema.Status:
+    return cast("schema.Status", ask(admin, "/v1/status"))
 
 
-def first_servers(admin: AdminAddress) -> Json:
+def first_servers(admin: AdminAddress) -> schema.Status:
     """Return the status with the first unhealthy and the first healthy servers."""
-    unhealthy = ask(admin, f"/v1/status?state=unhealthy&limit={MAX_ROWS}")
-    return with_others(unhealthy, ask(admin, f"/v1/status?state=up&limit={MAX_ROWS}"))
+    unhealthy = cast("schema.Status", ask(admin, f"/v1/status?state=unhealthy&limit={MAX_ROWS}"))
+    return with_others(unhealthy, cast("schema.Status", ask(admin, f"/v1/status?state=up&limit={MAX_ROWS}")))
 
 
-def with_others(status: Json, others: Json) -> Json:
+def with_others(status: schema.Status, others: schema.Status) -> schema.Status:
     """Add the servers of another page to a status, each once."""
     pages = [{service["name"]: service["servers"] for service in page["services"]} for page in (others, status)]
-    services = []
+    services: list[schema.Service] = []
     for service in status["services"]:
         rows = {row["name"]: row for page in pages for row in page.get(service["name"], ())}
         services.append({**service, "servers": list(rows.values())})
     return {**status, "services": services}
 
 
-def refresh(last: LastAnswer, read: Callable[[AdminAddress], Json] = whole_status) -> LastAnswer:
+def refresh(last: LastAnswer, read: Callable[[AdminAddress], schema.Status] = whole_status) -> LastAnswer:
     """Return a new snapshot from the daemon; if it is unreachable, the last one with the error."""
     try:
         status = read(last.admin)
@@ -119,9 +124,9 @@ def refresh(last: LastAnswer, read: Callable[[AdminAddress], Json] = whole_statu
     events: Sequence[Json] = ()
     with suppress(DaemonUnreachable, KeyError):  # the daemon ended meanwhile, or is an older one without events
         events = ask(last.admin, f"/v1/events?limit={READ_EVENTS}")["events"]
-    traffic: Json | None = None
+    traffic: schema.TrafficHistory | None = None
     with suppress(DaemonUnreachable):
-        traffic = ask(last.admin, "/v1/traffic")
+        traffic = cast("schema.TrafficHistory", ask(last.admin, "/v1/traffic"))
     return LastAnswer(last.admin, datetime.now(UTC).strftime("%H:%M:%S"), status, events, traffic)
 
 
@@ -153,9 +158,9 @@ def picture(snapshot: LastAnswer, width: int, height: int = UNLIMITED) -> list[L
         head.append([(f"{escaped(snapshot.error)}.{older}", STYLES[Mood.BAD])])
     if status is None:
         return [_clipped(line, width) for line in head[:height]]
-    troubles = list(trouble_lines(status, {problems.DOWN, problems.KEPT, problems.MANUAL_STATE}))
-    if len(troubles) > (most := max(2, height // 6)):
-        troubles[most - 1 :] = [[(f"and {len(troubles) - most + 1} more problems: see {advice.STATUS}", "dim")]]
+    problems = list(problem_lines(status, {kinds.DOWN.word, kinds.KEPT.word, kinds.MANUAL_STATE.word}))
+    if len(problems) > (most := max(2, height // 6)):
+        problems[most - 1 :] = [[(f"and {len(problems) - most + 1} more problems: see {advice.STATUS}", "dim")]]
     recent: list[Line] = [
         [
             (f"{escaped(each.time[11:19])} ", "dim"),
@@ -163,17 +168,17 @@ def picture(snapshot: LastAnswer, width: int, height: int = UNLIMITED) -> list[L
         ]
         for each in changes(snapshot.events, height)
     ]
-    room = height - len(head) - len(troubles) - min(len(recent), height // 8)
-    lines = [*head, *troubles, *_table(status, snapshot.traffic, width, room)]
+    room = height - len(head) - len(problems) - min(len(recent), height // 8)
+    lines = [*head, *problems, *_table(status, snapshot.traffic, width, room)]
     gap: list[Line] = [()] if recent and height - len(lines) > height // 8 else []
     return [_clipped(line, width) for line in [*lines, *gap, *recent][:height]]
 
 
-def _table(status: Json, traffic: Json | None, width: int, room: int) -> list[Line]:
+def _table(status: schema.Status, traffic: schema.TrafficHistory | None, width: int, room: int) -> list[Line]:
     services, left_out = _fitting(status["services"], room - 2)
     series = {each["name"]: each for each in traffic["services"]} if traffic else {}
     slot_s, bars = traffic["slot_s"] if traffic else 1, 30 if width >= WIDE else 10
-    degraded = {each["name"]: each["degraded"] for each in status["services"] if each.get("degraded")}
+    degraded = {each["name"]: found for each in status["services"] if (found := each.get("degraded"))}
     cells: dict[str, Line] = {}
     for each in services:
         errors, mood, latency = wording.recent_figures(series.get(each.name), slot_s, is_tcp=each.is_tcp)
@@ -194,7 +199,7 @@ def _table(status: Json, traffic: Json | None, width: int, room: int) -> list[Li
     return [*lines, [(f"not shown: {left_out}", "dim")]] if left_out else lines
 
 
-def _fitting(services: Sequence[Json], room: int) -> tuple[Sequence[ServiceLines], str]:
+def _fitting(services: Sequence[schema.Service], room: int) -> tuple[Sequence[ServiceLines], str]:
     """Return the services and servers that fit into `room` lines, and what is left out.
 
     Lines go to unhealthy services, their failed servers, the other services, and then evenly to the other servers.

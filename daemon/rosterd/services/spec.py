@@ -435,6 +435,14 @@ class ServiceSettings(Section):
         "status` shows how many members are left out. The limit bounds the load of health checks on HAProxy and the "
         "network, however many members join",
     )
+    expected_up: Annotated[int | None, SINGULAR] = Field(
+        None,
+        ge=1,
+        le=20_000,
+        description="Number of servers that should be up, static ones included, such as 1 where only a database's "
+        "primary passes the check. With that many up, the others are no problem for the status and the alerts; fewer "
+        "or more are one. It does not change where requests go. By default, all servers should be up",
+    )
     canary_of: Annotated[str | None, honoured(".canary_of"), SINGULAR] = Field(
         None,
         min_length=1,
@@ -570,6 +578,13 @@ class ServiceSettings(Section):
         if strips and info.data.get("paths") == ():
             raise ValueError('has no prefix to remove: add one, as in paths = ["/api"]')
         return strips
+
+    @field_validator("expected_up")
+    @classmethod
+    def _fit_expected_up(cls, expected: int | None, info: ValidationInfo) -> int | None:
+        if expected is not None and expected < (least := info.data.get("min_servers", 0)):
+            raise ValueError(f"is below min_servers = {least}, so the service could never be healthy: change either")
+        return expected
 
     @field_validator("canary_of")
     @classmethod

@@ -10,7 +10,7 @@ import aiohttp
 import pytest
 
 from rosterd.admin.page import MAX_SERVERS, MAX_SERVICES, Beside, render, search_in
-from rosterd.api.problems import REMEDIES
+from rosterd.api.problems.kinds import KINDS
 from testbed.loopback import free_port
 from testbed.reports import EARLY
 from tests.page.scenes import HOSTILE, balancers, changed, event, quiet, server, service, troubled
@@ -54,7 +54,7 @@ def test_markup_is_well_formed_and_loads_only_own_files(
     links = [attributes[name] for _, attributes in tags.found for name in ("src", "href") if name in attributes]
     icons = {"page.svg", "page-warning.svg", "page-critical.svg"}
     explained = {f"explain?node=web-{number}" for number in range(10)}
-    guide = {f"help.html#{remedy.section}" for remedy in REMEDIES.values()}
+    guide = {f"help.html#{kind.section}" for kind in KINDS}
     own = {"page.css", "page.js", "#services", "", "v1/status", "v1/members"}
     assert set(links) <= {*icons, *explained, *guide, *own}
     assert not [name for _, attributes in tags.found for name in attributes if name.startswith("on") or name == "style"]

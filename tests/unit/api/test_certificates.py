@@ -6,12 +6,13 @@ import os
 
 import pytest
 
-from rosterd.api.problems import Trouble, health_of, severity_of, troubles_of
+from rosterd.api.problems.verdict import severity_of, verdict_of
 from rosterd.api.status import MAX_FILES, certificates_answer
 from rosterd.api.wording import details_of
 from rosterd.certificates.changes import CertificateFile
 from rosterd.system.files import unreadable
 from tests.page.scenes import quiet, server, service
+from tests.support.problem_scenes import Shown, shown_in
 
 NOW = 1_800_000_000.0
 DAY = 86400.0
@@ -27,9 +28,9 @@ def status_with(*files: CertificateFile) -> dict[str, object]:
     return {**quiet(service("nodes")), "certificates": certificates_answer(files, NOW)}
 
 
-def troubles(*files: CertificateFile) -> list[Trouble]:
+def troubles(*files: CertificateFile) -> list[Shown]:
     """Return the troubles with these files."""
-    return [trouble for trouble in troubles_of(status_with(*files)) if trouble.kind == "certificate"]
+    return [trouble for trouble in shown_in(status_with(*files)) if trouble.kind == "certificate"]
 
 
 def test_files_with_an_error_come_first_and_then_those_that_expire_first() -> None:
@@ -66,15 +67,15 @@ def test_line_has_the_certificate_that_expires_first(files: tuple[CertificateFil
 
 def test_certificate_is_a_trouble_before_it_expires() -> None:
     assert troubles(good("a", 15)) == []
-    assert troubles(good("a", 13)) == [Trouble("certificate", "a expires on 2027-01-28")]
-    assert troubles(good("a", 2)) == [Trouble("certificate", "a expires on 2027-01-17", urgent=True)]
-    assert troubles(good("a", -1)) == [Trouble("certificate", "a expired on 2027-01-14", urgent=True)]
+    assert troubles(good("a", 13)) == [Shown("certificate", "a expires on 2027-01-28")]
+    assert troubles(good("a", 2)) == [Shown("certificate", "a expires on 2027-01-17", urgent=True)]
+    assert troubles(good("a", -1)) == [Shown("certificate", "a expired on 2027-01-14", urgent=True)]
 
 
 def test_rejected_file_is_urgent_if_clients_notice() -> None:
     assert troubles(good("a", 60, "is damaged"), CertificateFile("b", error="has no key")) == [
-        Trouble("certificate", "b: has no key", urgent=True),
-        Trouble("certificate", "a: is damaged; the one in use expires on 2027-03-16"),
+        Shown("certificate", "b: has no key", urgent=True),
+        Shown("certificate", "a: is damaged; the one in use expires on 2027-03-16"),
     ]
 
 
@@ -82,9 +83,9 @@ def test_rejected_file_is_urgent_if_clients_notice() -> None:
 @pytest.mark.parametrize("count", [1, MAX_FILES + 1])
 def test_verdict_says_that_no_certificate_is_valid(bad, count):
     status = {**quiet(service("nodes", server("web"))), "certificates": certificates_answer([bad] * count, NOW)}
-    assert (health_of(status).text, severity_of(status)) == ("HTTPS has no valid certificate", 1)
+    assert (verdict_of(status)["health"]["text"], severity_of(status)) == ("HTTPS has no valid certificate", 1)
     status["certificates"] = certificates_answer([*[bad] * count, good("b", 60)], NOW)
-    assert (health_of(status).text, severity_of(status)) == ("healthy", 1)
+    assert (verdict_of(status)["health"]["text"], severity_of(status)) == ("healthy", 1)
 
 
 def test_remedy_for_an_unreadable_file_has_the_ids_of_the_process():

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from rosterd.api.explain import explanation
-from rosterd.api.problems import remedy_for, severity_of, troubles_of
+from rosterd.api.problems.verdict import problems_of, severity_of
 from rosterd.members.hosts import HostList, with_containers
 from rosterd.model.running import CheckFailure
 from rosterd.reconcile.health import CheckDetails
@@ -103,8 +103,8 @@ def test_site_that_has_members_again_is_not_removed():
 @pytest.mark.parametrize(("removed", "severity", "command"), [(True, 1, "forget"), (False, 2, "explain")])
 def test_removed_site_is_a_warning_and_any_other_without_members_is_critical(removed, severity, command):
     status = quiet(service("blog", serving=0, min_servers=1, forgotten_in_s=80_000.0, removed=removed))
-    (trouble,) = troubles_of(status)
-    assert (severity_of(status), str(remedy_for(trouble).command)) == (severity, f"rosterd {command} blog")
+    (trouble,) = problems_of(status)
+    assert (severity_of(status), str(trouble.command)) == (severity, f"rosterd {command} blog")
 
 
 @pytest.mark.parametrize("status", ["alive", "failed"])

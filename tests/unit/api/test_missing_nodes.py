@@ -2,7 +2,7 @@
 
 import pytest
 
-from rosterd.api.problems import health_of, severity_of, troubles_of
+from rosterd.api.problems.verdict import problems_of, severity_of, verdict_of
 from tests.page.scenes import quiet, server, service
 
 
@@ -10,5 +10,5 @@ from tests.page.scenes import quiet, server, service
 def test_missing_node_is_named_and_is_a_warning_only_for_its_time(warning, headline, severity):
     row = {"node": "web2", "address": "10.0.0.2", "since": "2027-01-01T00:00:00Z", "refuses": False, "warning": warning}
     status = {**quiet(service("nodes", server("web1"))), "missing_nodes": [row]}
-    assert (health_of(status).text, severity_of(status)) == (headline, severity)
-    assert [(each.kind, each.node) for each in troubles_of(status)] == [("missing", "web2")]
+    assert (verdict_of(status)["health"]["text"], severity_of(status)) == (headline, severity)
+    assert [each.key for each in problems_of(status)] == [("missing", "web2")]

@@ -8,31 +8,20 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.api import problems as troubles
-from rosterd.api.problems import REMEDIES, Trouble, health_of, remedy_for, troubles_of
-from rosterd.api.wording import Mood
+from rosterd.api.problems import kinds
+from rosterd.api.problems.verdict import problems_of, verdict_of
 from rosterd_node.advice import spell
 from rosterd_node.hosts import containers
 from rosterd_node.hosts.config import HostConfig
 from rosterd_node.setups import Setup, detect
-from testbed.markdown import Page
 from tests.page.scenes import quiet, service, troubled
 
 TREE = Path(__file__).parents[3]
-GUIDE = Page(TREE / "docs" / "guide" / "troubleshooting.md")
-KINDS = {value for name, value in vars(troubles).items() if re.fullmatch("[A-Z][A-Z_]*", name) and type(value) is str}
-
-
-@pytest.mark.parametrize("kind", sorted(KINDS - {troubles.OPEN_GOSSIP}))
-def test_each_kind_has_a_section_of_the_guide(kind: str) -> None:
-    """A broken link would be worst in an outage."""
-    remedy = REMEDIES[kind]
-    assert remedy.section in GUIDE.anchors
 
 
 def test_check_is_suggested_only_for_what_it_reads() -> None:
     """It calls the settings valid while an agent, HAProxy or a certificate fails."""
-    assert {kind for kind, each in REMEDIES.items() if str(each.command) == "rosterd check"} == {troubles.EDIT_REJECTED}
+    assert {each for each in kinds.KINDS if str(each.command) == "rosterd check"} == {kinds.EDIT_REJECTED}
 
 
 @pytest.mark.parametrize(
@@ -44,22 +33,20 @@ def test_check_is_suggested_only_for_what_it_reads() -> None:
 )
 def test_command_fits_the_set_up(file: str, prefix: str, log: str) -> None:
     environ = dict(re.findall(r"(ROSTERD_OVERRIDES)(?:=|: )(\S+)", (TREE / file).read_text(encoding="utf-8")))
-    assert spell(REMEDIES[troubles.EDIT_REJECTED].command, detect(environ)) == f"{prefix}rosterd check"
-    assert spell(REMEDIES[troubles.HAPROXY].command, detect(environ)) == log
+    assert spell(kinds.EDIT_REJECTED.command, detect(environ)) == f"{prefix}rosterd check"
+    assert spell(kinds.HAPROXY.command, detect(environ)) == log
 
 
 def test_command_fits_a_docker_host() -> None:
     balancer = containers.balancer("image", HostConfig("web1", "10.0.0.1", (), "/settings"), has_ipv6=False)
     environ = dict(variable.split("=") for variable in balancer.variables)
-    assert (
-        spell(REMEDIES[troubles.EDIT_REJECTED].command, detect(environ)) == "docker exec rosterd-balancer rosterd check"
-    )
-    assert spell(REMEDIES[troubles.HAPROXY].command, detect(environ)) == "docker logs rosterd-balancer"
+    assert spell(kinds.EDIT_REJECTED.command, detect(environ)) == "docker exec rosterd-balancer rosterd check"
+    assert spell(kinds.HAPROXY.command, detect(environ)) == "docker logs rosterd-balancer"
 
 
 def test_refused_declaration_is_in_the_headline() -> None:
     refused = [{"service": "blog", "members": ["blog-1"], "reason": "host a.test already leads to shop"}]
-    assert health_of({**quiet(), "declaration_errors": refused}).mood is Mood.WARN
+    assert verdict_of({**quiet(), "declaration_errors": refused})["health"]["mood"] == "warn"
 
 
 def test_every_trouble_of_a_status_has_a_remedy() -> None:
@@ -71,8 +58,12 @@ def test_every_trouble_of_a_status_has_a_remedy() -> None:
         "checks_ignored": 2,
     }
     spilled["ejected"] = [{"server": "web-7", "error_ratio": 0.3, "for_s": 9.0}]
-    found = [*troubles_of(status), *troubles_of(quiet(service("shop"))), *troubles_of(quiet(spilled))]
-    assert {trouble.kind: str(remedy_for(trouble).command) for trouble in found if trouble.node} == {
+    found = [*problems_of(status), *problems_of(quiet(service("shop"))), *problems_of(quiet(spilled))]
+    assert {
+        trouble.kind.word: str(trouble.command)
+        for trouble in found
+        if trouble.subject and not trouble.kind.quotes_configuration
+    } == {
         "displaced": "rosterd explain web-3",
         "barred": "rosterd explain lo",
         "damped": "rosterd explain web-4",
@@ -91,6 +82,6 @@ def test_every_trouble_of_a_status_has_a_remedy() -> None:
 @pytest.mark.parametrize("name", ["x; reboot", "$(reboot)", "`reboot`", "a'b", "--help me", "a\nreboot"])
 def test_remedy_is_one_shell_command_for_any_name_of_a_node(name: str) -> None:
     """People copy it into a shell, and members choose their names."""
-    command = remedy_for(Trouble("quarantined", "", node=name)).command
+    command = kinds.Problem(kinds.QUARANTINED, name, "").command
     for setup in Setup:
         assert shlex.split(spell(command, setup))[-2:] == ["explain", name]

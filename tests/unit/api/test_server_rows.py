@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from rosterd.api.problems import troubles_of
 from testbed.reports import RUNNING, SEEN, at_work
 from tests.support.answers import status_answer
+from tests.support.problem_scenes import shown_in
 
 
 def test_health_of_a_new_server_is_unknown_before_its_first_check() -> None:
@@ -19,7 +19,5 @@ def test_health_of_a_new_server_is_unknown_before_its_first_check() -> None:
         ("web-1", False, True),
         ("web-1", None, False),
     ]
-    troubles = [
-        [trouble.text for trouble in troubles_of(answer) if "nodes/web-1" in trouble.text] for answer in answers
-    ]
+    troubles = [[trouble.text for trouble in shown_in(answer) if "nodes/web-1" in trouble.text] for answer in answers]
     assert [bool(each) for each in troubles] == [True, False]

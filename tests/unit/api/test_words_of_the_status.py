@@ -7,11 +7,12 @@ from typing import Any
 import pytest
 
 from rosterd import hold_reasons
-from rosterd.api.problems import Trouble, health_of, severity_of, troubles_of
+from rosterd.api.problems.verdict import problems_of, severity_of, verdict_of
 from rosterd.api.wording import Mood, ServiceLines, details_of, duration, recent_figures, service_lines
 from rosterd.model import Status
 from rosterd.policy import hold
 from tests.page.scenes import Json, quiet, server, service, troubled
+from tests.support.problem_scenes import Shown, shown_in
 
 MANY = 1000
 RECOVERING = "health check passed: still recovering, or set down by an agent check or command"
@@ -35,11 +36,11 @@ class TestTroubles:
 
     def test_healthy_status_has_no_trouble(self) -> None:
         """A trouble is shown only if there is a problem."""
-        assert troubles_of(quiet()) == ()
+        assert shown_in(quiet()) == ()
 
     def test_each_problem_is_a_trouble_of_its_kind(self) -> None:
         """Troubles of the whole balancer are first and urgent. Their text is the reason that the daemon gives."""
-        found = troubles_of(troubled())
+        found = shown_in(troubled())
         assert [trouble.kind for trouble in found if trouble.urgent] == [
             "Serf agent",
             "HAProxy",
@@ -57,26 +58,26 @@ class TestTroubles:
             "damped",
             "quarantined",
         ]
-        assert Trouble("apply failed", "the disk is full", urgent=True) in found
-        assert Trouble("damped", "nodes/web-4: its member is flapping, so its changes are delayed", for_s=40.0) in found
-        assert Trouble("manual override", "nodes/web-9: drain set manually") in found
+        assert Shown("apply failed", "the disk is full", urgent=True) in found
+        assert Shown("damped", "nodes/web-4: its member is flapping, so its changes are delayed", for_s=40.0) in found
+        assert Shown("manual override", "nodes/web-9: drain set manually") in found
 
     def test_trouble_of_a_full_service_has_the_number_of_members_left_out(self) -> None:
         """There may be thousands, so a list of names would not help."""
         row = {"service": "nodes", "max_servers": 1000, "left_out": 4000, "names": ["evil-1"]}
-        assert troubles_of({**quiet(), "full": [row]}) == (
-            Trouble("full", "nodes reached max_servers = 1000; 4000 more are excluded"),
+        assert shown_in({**quiet(), "full": [row]}) == (
+            Shown("full", "nodes reached max_servers = 1000; 4000 more are excluded"),
         )
 
     def test_servers_that_are_down_for_one_reason_are_one_trouble(self) -> None:
         """Other troubles must stay visible in an outage. A few servers are listed singly, each with its command."""
         many = [server(f"web-{number}", up=False, check="L4CON", down_reason="refused") for number in range(200)]
         odd = server("odd", up=False, check="L7STS")
-        assert troubles_of(quiet(service("nodes", *many, odd, server("fine"))))[-2:] == (
-            Trouble("down", "200 servers of nodes: refused (web-0, web-1, web-2 and 197 more)"),
-            Trouble("down", "nodes/odd: health check failed: L7STS"),
+        assert shown_in(quiet(service("nodes", *many, odd, server("fine"))))[-2:] == (
+            Shown("down", "200 servers of nodes: refused (web-0, web-1, web-2 and 197 more)"),
+            Shown("down", "nodes/odd: health check failed: L7STS"),
         )
-        assert [trouble.node for trouble in troubles_of(quiet(service("nodes", *many[:3], server("fine"))))] == [
+        assert [trouble.node for trouble in problems_of(quiet(service("nodes", *many[:3], server("fine"))))] == [
             "web-0",
             "web-1",
             "web-2",
@@ -89,34 +90,34 @@ class TestTroubles:
             "blueprint": {"error": "line 2 is wrong\nit is: x"},
             "action_error": "no reload\nsee the log",
         }
-        assert troubles_of(status) == (
-            Trouble(
+        assert shown_in(status) == (
+            Shown(
                 "edit rejected",
                 "line 2 is wrong; it is: x; until this is corrected, no edit of settings or template applies",
                 urgent=True,
             ),
-            Trouble("apply failed", "no reload; see the log", urgent=True),
+            Shown("apply failed", "no reload; see the log", urgent=True),
         )
 
     def test_daemon_without_a_complete_state_is_not_ready(self) -> None:
         """The balancer is not ready although the agent and HAProxy answer."""
         status = {**quiet(), "ready": False}
-        assert troubles_of(status) == (
-            Trouble("not ready", "the initial configuration has not been applied yet", urgent=True),
+        assert shown_in(status) == (
+            Shown("not ready", "the initial configuration has not been applied yet", urgent=True),
         )
 
     @pytest.mark.parametrize("rows", [(), (server("a", up=False), server("b", state="drain"), server("c", up=None))])
     def test_service_without_a_server_that_is_up_is_urgent(self, rows: tuple[Json, ...]) -> None:
         """A service with a leaving server still serves, so that it has no trouble."""
         status = quiet(service("nodes", *rows), service("cache", server("d")))
-        first = troubles_of(status)[0]
-        assert (first.kind, first.node, first.urgent) == ("not serving", "nodes", True)
+        first = verdict_of(status)["problems"][0]
+        assert (first["kind"], first["subject"], first["urgent"]) == ("not serving", "nodes", True)
         leaving = [{"name": "web-0", "leaving_for_s": 3.5, "sessions": 2}]
-        assert not [each for each in troubles_of(quiet(service("nodes", *rows, leaving=leaving))) if each.urgent]
+        assert not [each for each in shown_in(quiet(service("nodes", *rows, leaving=leaving))) if each.urgent]
 
     def test_static_server_in_place_of_members_is_a_warning(self) -> None:
         status = quiet(service("nodes", template_servers=[static("sorry")]))
-        assert [(each.kind, each.urgent) for each in troubles_of(status)] == [("fallback", False)]
+        assert [(each.kind, each.urgent) for each in shown_in(status)] == [("fallback", False)]
         assert severity_of(status) == 1
 
     def test_service_of_static_servers_is_judged_like_any_other(self) -> None:
@@ -135,26 +136,26 @@ class TestTroubles:
         """No reload is made for some of them, and others remain after one."""
         status = quiet()
         status = {**status, "plan": {**status["plan"], "left": [{"kind": "text", "detail": "nodes/a: no line"}]}}
-        assert troubles_of(status) == (Trouble("not applied", "nodes/a: no line", urgent=True),)
+        assert shown_in(status) == (Shown("not applied", "nodes/a: no line", urgent=True),)
 
     def test_overridden_guard_is_urgent(self) -> None:
         """It lets the daemon remove servers that the guard would keep."""
-        (found,) = troubles_of({**quiet(), "guard_overridden": "most of nodes failed"})
-        assert found == Trouble(
+        (found,) = shown_in({**quiet(), "guard_overridden": "most of nodes failed"})
+        assert found == Shown(
             "guard overridden", "failed members are removed although most of nodes failed", urgent=True
         )
 
-    def test_number_of_troubles_of_a_kind_is_limited(self) -> None:
+    def test_number_of_shown_in_a_kind_is_limited(self) -> None:
         """The last trouble has the number of those left out."""
         status = {**quiet(), "quarantined": [{"name": f"x{number}", "reason": "y"} for number in range(50)]}
-        found = troubles_of(status)
+        found = shown_in(status)
         assert len(found) == 21
-        assert found[-1] == Trouble("quarantined", "and 30 more")
+        assert found[-1] == Shown("quarantined", "and 30 more")
 
     def test_fields_that_an_older_daemon_lacks_are_no_trouble(self) -> None:
         """The status may be that of a daemon of another version."""
         status = {key: value for key, value in quiet().items() if key not in {"barred", "damped", "guard_overridden"}}
-        assert troubles_of(status) == ()
+        assert shown_in(status) == ()
 
 
 def test_details_say_since_when_a_part_is_unreachable() -> None:
@@ -301,8 +302,8 @@ def test_page_with_some_of_the_servers_has_the_verdict_of_all() -> None:
     states = {"up": 990, "down": 10, "unknown": 0, "drain": 0, "maint": 0}
     rows = [server(f"web-{number}", up=False, check="L4CON") for number in range(5)]
     status = {**quiet(service("nodes", *rows, states=states)), "page": {"total": 10, "next": "nodes/web-4"}}
-    assert health_of(status).text == "10 of 1000 servers down"
+    assert verdict_of(status)["health"]["text"] == "10 of 1000 servers down"
     shown = lines_of(status["services"][0])
     assert (shown.up, shown.more) == ("990/1000", 995)
-    (trouble,) = troubles_of(status)
+    (trouble,) = shown_in(status)
     assert trouble.text.startswith("at least 5 servers of nodes: ")

@@ -35,7 +35,7 @@ from rosterd.model.fingerprint import of_desired, of_running
 from rosterd.reconcile.planning.planner import Planned
 from testbed.members import EVERY_NAME, hostile_text, record, table_of
 from testbed.reports import DESIRED, EARLY, RUNNING, SEEN, TRAFFIC, at_work
-from tests.support.answers import members_answer, status_answer
+from tests.support.answers import facts_answer, members_answer, status_answer
 
 WANTED = of_desired(DESIRED, 0, None).servers_digest
 RUNS = of_running(RUNNING, 0, None).servers_digest
@@ -53,7 +53,7 @@ class TestStatus:
     def test_status_has_every_field_by_its_name(self) -> None:
         """Programs rely on these names."""
         ids = {server.name: server.id for server in at_work().decision.backends[0].servers}  # type: ignore[union-attr]
-        assert as_json(status_answer(at_work(), TRAFFIC)) == {
+        assert as_json(facts_answer(at_work(), TRAFFIC)) == {
             "version": "1.2.3",
             "pid": 4711,
             "uptime_s": 10.0,
@@ -63,6 +63,8 @@ class TestStatus:
             "missing_nodes": [],
             "crashing": [],
             "full_disks": [],
+            "blocked_udp": None,
+            "message_error": "",
             "changed_files": [],
             "requested_reloads": {"received": 0, "answered": 0, "outcome": "", "error": "", "obstacle": ""},
             "deploys": [],
@@ -76,6 +78,7 @@ class TestStatus:
                 "health_score": 1,
                 "encrypted": None,
                 "admits_anyone": False,
+                "alone": False,
                 "address": None,
                 "error": "",
             },
@@ -118,6 +121,7 @@ class TestStatus:
                     "serving": 0,
                     "canary": None,
                     "min_servers": 1,
+                    "expected_up": None,
                     "check_interval_s": 2.0,
                     "check_interval_factor": 1,
                     "states": {"up": 0, "down": 1, "unknown": 1, "drain": 0, "maint": 0},

@@ -1,0 +1,82 @@
+"""Follows the balancer's problems while no client asks, and logs when each begins and ends."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final
+
+import structlog
+
+from rosterd.api import schema
+from rosterd.api.overview import Overview
+from rosterd.api.problems.kinds import Problem, Severity
+from rosterd.api.problems.verdict import problems_of, shortened
+from rosterd.api.status import facts_to_judge, rows_to_judge
+from rosterd.system.event_loop import in_slices, pause
+
+log = structlog.get_logger(__name__)
+
+MIN_PAUSE_S: Final = 2.0
+MAX_PAUSE_S: Final = 15.0
+MAX_CPU_SHARE: Final = 0.0005
+"""The share of a CPU that the watch may take. `MAX_PAUSE_S` takes precedence."""
+
+
+async def find_problems(overview: Overview, frame: schema.Facts) -> list[Problem]:
+    """Return the problems of the whole balancer, whichever page of servers `frame` was made for."""
+    rows = await in_slices(rows_to_judge(overview))
+    return await in_slices(problems_of(facts_to_judge(overview, frame, rows)))
+
+
+class ProblemWatch:
+    def __init__(self) -> None:
+        self.current: tuple[Problem, ...] | None = None
+        """All problems; None before the first look."""
+        self.looked_at = float("-inf")
+        """In monotonic seconds."""
+        self._raised: dict[tuple[str, str, Severity, str], Problem] = {}
+
+    async def run(self, find: Callable[[], Awaitable[Sequence[Problem]]]) -> None:
+        """Look at intervals, until cancelled. A look after each change would delay the next change."""
+        pause_s, last_cpu_s = MIN_PAUSE_S, 0.0
+        while True:
+            await pause(pause_s)
+            began = time.thread_time()
+            try:
+                self.take(await find())
+            except Exception:
+                log.exception("part.failed", part="ProblemWatch.run", effect="it looks again")
+            cpu_s = time.thread_time() - began
+            # One slow look, such as the first, says little about the next.
+            pause_s = min(MAX_PAUSE_S, max(MIN_PAUSE_S, round(min(cpu_s, last_cpu_s) / MAX_CPU_SHARE)))
+            last_cpu_s = cpu_s
+
+    def take(self, problems: Sequence[Problem]) -> None:
+        """Keep the result of a look, and log what has changed.
+
+        A problem is raised once two looks in a row have it, since a good change passes through bad states. It is
+        raised again if its severity changes, or if it reaches another server.
+        """
+        earlier = {each.key for each in self.current or ()}
+        self.current, self.looked_at = tuple(problems), time.monotonic()
+        lasting = [each for each in problems if each.key in earlier]
+        for problem in shortened(each for each in lasting if _occasion(each) not in self._raised):
+            _log_raised(problem)
+        present = {each.key for each in problems}
+        for problem in shortened(each for each in self._raised.values() if each.key not in present):
+            log.info("problem.cleared", kind=problem.kind.word, subject=problem.subject, text=problem.text)
+        self._raised = {_occasion(each): each for each in lasting}
+
+
+def _occasion(problem: Problem) -> tuple[str, str, Severity, str]:
+    return *problem.key, problem.severity, problem.node
+
+
+def _log_raised(problem: Problem) -> None:
+    kind, subject = problem.key
+    severity, text, remedy = problem.severity.word, problem.text, problem.remedy
+    if problem.fails_check:
+        log.warning("problem.raised", kind=kind, subject=subject, severity=severity, text=text, remedy=remedy)
+    else:
+        log.info("problem.raised", kind=kind, subject=subject, severity=severity, text=text, remedy=remedy)

@@ -1,0 +1,90 @@
+"""Finds the problems of the balancer itself: its parts, its configuration and its files."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+from rosterd.api import wording
+from rosterd.api.problems import kinds
+from rosterd.api.problems.kinds import Kind, Problem
+from rosterd.api.wording import states_in
+
+if TYPE_CHECKING:
+    from rosterd.api import schema
+
+OPEN_GOSSIP: Final = (
+    "gossip is not encrypted and policy.networks is empty, so any host that reaches the gossip port can receive "
+    "traffic: set encrypt_key for the agents, or policy.networks"
+)
+
+_LEADING_FILE = re.compile(r"[\w./-]+\.(?:toml|j2|cfg)(?=[:, ])")
+
+
+def of_parts(status: schema.Facts) -> Iterator[Problem]:
+    agent, proxy = status["agent"], status["haproxy"]
+    if folders := status.get("full_disks"):
+        yield _problem(kinds.DISK_FULL, f"this balancer has no room in {', '.join(folders)}: free some space")
+    if not agent["reachable"]:
+        kind = kinds.AGENT if status["ready"] else kinds.AGENT_LONG_LOST
+        yield _problem(kind, f"unreachable, using the last known members: {agent['error']}")
+    if not proxy["reachable"]:
+        yield _problem(kinds.HAPROXY, f"unreachable: {proxy['error']}")
+    if agent["reachable"] and proxy["reachable"] and not status["ready"]:
+        yield _problem(kinds.NOT_READY, "the initial configuration has not been applied yet")
+    if error := status.get("message_error"):
+        yield _problem(kinds.MESSAGE_WAITS, error)
+
+
+def of_gossip(status: schema.Facts) -> Iterator[Problem]:
+    if status["guard"]:
+        yield _problem(kinds.GUARD, f"no failed member is removed: {status['guard']}")
+    if overridden := status.get("guard_overridden"):
+        yield _problem(kinds.GUARD_OVERRIDDEN, f"failed members are removed although {overridden}")
+    if blocked := status.get("blocked_udp"):
+        members = wording.and_more(blocked["members"][0], blocked["members_total"])
+        text = f"gossip reaches {members} by TCP, but not by UDP, so drains fail and changes arrive late"
+        ports = " and ".join(map(str, blocked["ports"]))
+        yield _problem(kinds.UDP_BLOCKED, f"{text}: open UDP port {ports} in both directions, in each firewall")
+    if status["agent"].get("admits_anyone"):
+        yield _problem(kinds.OPEN, OPEN_GOSSIP)
+    if status["agent"].get("alone") and any(map(_lacks_members, status["services"])):
+        remedy = "if the nodes' agents run, run `serf join BALANCER` on one of them, and list some nodes in serf.seeds"
+        yield _problem(kinds.ALONE, f"this balancer is alone in its cluster: {remedy}")
+
+
+def _lacks_members(service: schema.Service) -> bool:
+    return wording.has_only_static_up(service) or (wording.is_down(service) and not states_in(service).total())
+
+
+def of_configuration(status: schema.Facts) -> Iterator[Problem]:
+    if error := status["blueprint"]["error"]:
+        text = f"{error}; until this is corrected, no edit of settings or template applies"
+        yield _problem(kinds.EDIT_REJECTED, text, _file_in(error))
+    if error := status["action_error"]:
+        yield _problem(kinds.ACTION_FAILED, error, _file_in(error))
+    for reason in status["plan"].get("left", ()):
+        yield _problem(kinds.NOT_APPLIED, reason["detail"])
+    for row in status.get("rule_differences", ()):
+        yield _problem(kinds.RULES_DIFFER, row["text"])
+
+
+def _file_in(error: str) -> str:
+    """Return the file with which an error begins, if any. A later name might be part of a quoted line."""
+    found = _LEADING_FILE.match(error)
+    return found[0] if found else ""
+
+
+def of_files(status: schema.Facts) -> Iterator[Problem]:
+    for row in status.get("changed_files", ()):
+        text = f"{row['file']}: {row['reason'].removesuffix('.')}"
+        if row["rejected"]:
+            yield _problem(kinds.FILE_REJECTED, f"{text}; HAProxy goes on with the content that it has", row["file"])
+        else:
+            yield _problem(kinds.FILE_WAITS, text, row["file"], row["due_in_s"])
+
+
+def _problem(kind: Kind, text: str, subject: str = "", for_s: float | None = None) -> Problem:
+    """Return a problem on one line, although the errors of other programs may have several."""
+    return Problem(kind, subject, text.replace("\n", "; "), for_s=for_s)

@@ -1,0 +1,50 @@
+"""Finds the problems of certificates: the automatic ones, and those in files."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from rosterd.api import acme_wording, wording
+from rosterd.api.problems import kinds
+from rosterd.api.problems.kinds import Problem
+
+if TYPE_CHECKING:
+    from rosterd.api import schema
+
+SOON_S, URGENT_S = 14 * 86400.0, 3 * 86400.0
+"""A certificate that expires within these times is a note, or a warning; the alert rules use the same times."""
+
+
+def of_acme(status: schema.Facts) -> Iterator[Problem]:
+    acme = status.get("acme")
+    if acme is None:
+        return
+    if acme["error"]:
+        yield Problem(kinds.ACME, "", f"nothing is ordered or renewed: {acme['error']}")
+    if offset_s := acme.get("clock_offset_s"):
+        direction = "ahead of" if offset_s > 0 else "behind"
+        text = f"this machine's clock is {abs(offset_s) // 60} minutes {direction} the CA's: set it by NTP"
+        yield Problem(kinds.ACME_NOTE, "clock", text)
+    for row in acme["names"]:
+        if row["state"] == "overdue":
+            yield Problem(kinds.ACME, row["name"], acme_wording.sentence(row))
+        elif row["state"] == "failed" and not acme["error"]:
+            yield Problem(kinds.ACME_NOTE, row["name"], acme_wording.sentence(row))
+
+
+def of_files(status: schema.Facts) -> Iterator[Problem]:
+    certificates, acme = wording.certificates_in(status), status.get("acme")
+    has_valid = certificates.get("valid") != 0 or (acme and acme.get("served"))  # 0.1.0 does not count them
+    urgent = kinds.CERTIFICATE if has_valid else kinds.NO_CERTIFICATE
+    for row in certificates["files"]:
+        file, left_s, day = row["file"], row["expires_in_s"], (row["expires_at"] or "")[:10]
+        if left_s is None:
+            yield Problem(urgent, file, f"{file}: {row['error']}")
+            continue
+        kind = urgent if left_s < URGENT_S else kinds.CERTIFICATE_NOTE
+        expires = f"expires on {day}" if left_s > 0 else f"expired on {day}"
+        if row["error"]:
+            yield Problem(kind, file, f"{file}: {row['error']}; the one in use {expires}")
+        elif left_s < SOON_S:
+            yield Problem(kind, file, f"{file} {expires}")

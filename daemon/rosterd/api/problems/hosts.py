@@ -1,0 +1,36 @@
+"""Finds the problems of Docker hosts, their containers, and other machines."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from rosterd.api.problems import kinds
+from rosterd.api.problems.kinds import Problem
+from rosterd_node import advice
+
+if TYPE_CHECKING:
+    from rosterd.api import schema
+
+
+def of_hosts(status: schema.Facts) -> Iterator[Problem]:
+    for row in status.get("host_problems", ()):
+        if row["container"]:
+            container = f"{row['container']}@{row['host']}"
+            yield Problem(kinds.REFUSED, container, f"{container}: {row['reason']}")
+        else:
+            yield Problem(kinds.HOST, row["host"], f"{row['host']}: {row['reason']}")
+    for crashing in status.get("crashing", ()):
+        name, host = crashing["container"], crashing["host"]
+        yield Problem(kinds.CRASHING, f"{name}@{host}", f"{host}: {crashing['reason']}", detail=name)
+
+
+def of_missing_nodes(status: schema.Facts) -> Iterator[Problem]:
+    for row in status.get("missing_nodes", ()):
+        if row["refuses"]:
+            text = f"{row['address']} answers but does not join, so it may have another gossip key"
+        else:
+            text = f"{row['address']} failed at {row['since']} without leaving"
+        forget = f"if it is gone for good, run `{advice.rosterd('forget', row['node'])}`"
+        kind = kinds.MISSING if row["warning"] else kinds.LONG_MISSING
+        yield Problem(kind, row["node"], f"{row['node']} at {text}; {forget}")

@@ -1,0 +1,123 @@
+"""Finds the problems of whole services: who takes their requests, how these end, and their releases."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from rosterd.api import wording
+from rosterd.api.problems import kinds
+from rosterd.api.problems.kinds import Problem
+from rosterd.api.wording import counted, states_in
+from rosterd_node import advice
+
+if TYPE_CHECKING:
+    from rosterd.api import schema
+
+
+def of_services(status: schema.Facts) -> Iterator[Problem]:
+    if not status["haproxy"]["reachable"]:
+        return
+    # A deploy runs two versions side by side.
+    in_deploy = {name for deploy in status.get("deploys", ()) for name in deploy.get("services", ())}
+    for service in status["services"]:
+        fallback = _fallback(service)
+        if fallback:
+            yield fallback
+        yield from _outage(service, has_fallback=fallback is not None)
+        yield from _number_up(service, is_in_deploy=service["name"] in in_deploy)
+        yield from _shifted_traffic(service)
+
+
+def _fallback(service: schema.Service) -> Problem | None:
+    name, states, canary = service["name"], states_in(service), service.get("canary")
+    if wording.has_only_static_up(service):
+        return Problem(kinds.ONLY_STATIC, name, f"{name}: no member is up; only static servers take requests")
+    if (main := wording.canary_of(service)) and states["down"] and not states["up"]:
+        return Problem(kinds.CANARY_DOWN, name, f"{name}: no server is up; {main} takes its requests")
+    if canary and wording.has_only_canary_up(service):
+        return Problem(kinds.ONLY_CANARY, name, f"{name}: no server is up; {canary['name']} takes its requests")
+    return None
+
+
+def _outage(service: schema.Service, *, has_fallback: bool) -> Iterator[Problem]:
+    name = service["name"]
+    has_stand_in = has_fallback or wording.canary_of(service) or wording.is_switched(service)
+    has_none_up = not (states_in(service)["up"] or service["leaving"] or has_stand_in)  # a leaving one may still serve
+    if wording.is_removed(service):
+        text = f"{name}: its containers were stopped, and clients get 503; {_how_to_forget(name)}"
+        yield Problem(kinds.REMOVED, name, text, is_listed=has_none_up)
+    elif has_none_up:
+        kind = kinds.NOT_SERVING if wording.is_down(service) else kinds.NONE_CHECKED
+        yield Problem(kind, name, f"{name} {_why_none_is_up(service)}")
+    elif wording.is_down(service):
+        yield Problem(kinds.NOT_SERVING, name, f"{name} has no server that takes new requests", is_listed=False)
+
+
+def _why_none_is_up(service: schema.Service) -> str:
+    name = service["name"]
+    if service.get("forgotten_in_s") is not None:
+        return f"has no members: `{advice.rosterd('explain', name)}` says what became of them; {_how_to_forget(name)}"
+    return "has no healthy server" if states_in(service).total() else "has no servers"
+
+
+def _how_to_forget(name: str) -> str:
+    return f"if it is gone for good, run `{advice.rosterd('forget', name)}`"
+
+
+def _number_up(service: schema.Service, *, is_in_deploy: bool) -> Iterator[Problem]:
+    name = service["name"]
+    if wording.is_down(service) or wording.is_removed(service):
+        return
+    if wording.has_too_few(service):
+        text = f"{name}: fewer servers take requests than min_servers = {service['min_servers']}"
+        yield Problem(kinds.TOO_FEW, name, text, is_listed=False)
+    elif (surplus := wording.surplus_up(service)) and not is_in_deploy:
+        text = (
+            f"{name} has {counted(states_in(service)['up'], 'server')} up, and expected_up = {service['expected_up']}"
+        )
+        yield Problem(kinds.TOO_MANY if surplus > 0 else kinds.FEWER_THAN_EXPECTED, name, text)
+
+
+def _shifted_traffic(service: schema.Service) -> Iterator[Problem]:
+    name = service["name"]
+    for row in service.get("ejected", ()):
+        server = f"{name}/{row['server']}"
+        text = f"{server}: {row['error_ratio']:.0%} of its responses were errors"
+        yield Problem(kinds.EJECTED, server, text, for_s=row["for_s"], node=row["server"])
+    if ignored := service.get("checks_ignored"):
+        text = f"{name}: too few servers are healthy, so health checks are ignored for {counted(ignored, 'server')}"
+        yield Problem(kinds.CHECKS_IGNORED, name, text)
+    if (zone := service.get("zone")) and zone["spilled_ratio"] > 0:
+        text = f"{name}: zone {zone['name']} is at {zone['serving_ratio']:.0%} capacity"
+        yield Problem(kinds.SPILLED, name, f"{text}; {zone['spilled_ratio']:.0%} of requests go to other zones")
+
+
+def of_logins(status: schema.Facts) -> Iterator[Problem]:
+    for service in status["services"]:
+        if auth_server := service.get("missing_auth_server"):
+            text = f"{service['name']}: there is no service {auth_server} for its login"
+            remedy = "start the auth server, or correct forward_auth.service"
+            yield Problem(kinds.NO_AUTH_SERVER, service["name"], f"{text}: {remedy}")
+
+
+def of_responses(status: schema.Facts) -> Iterator[Problem]:
+    for service in status["services"]:
+        if degraded := service.get("degraded"):
+            text = f"{service['name']}: more than {degraded['limit'] * 100:g}% of its requests get a 5xx response"
+            yield Problem(kinds.DEGRADED, service["name"], text, detail=f"{degraded['error_ratio']:.0%}")
+
+
+def of_releases(status: schema.Facts) -> Iterator[Problem]:
+    for deploy in status.get("deploys", ()):
+        if deploy["abandoned"]:
+            version = "new" if deploy["phase"] in ("switched", "kept") else "old"
+            text = f"{deploy['name']}: the {version} version serves, and both still run: run {advice.DEPLOY} again"
+            yield Problem(kinds.UNFINISHED, deploy["name"], text)
+    for service in status["services"]:
+        if row := service.get("rollback"):
+            text = (
+                f"{service['name']} failed {row['errors']} of {row['requests']} requests, {wording.canary_of(service)} "
+                f"{row['main_errors']} of {row['main_requests']}: change its servers or canary_percent to try again"
+            )
+            yield Problem(kinds.ROLLED_BACK, service["name"], text)
