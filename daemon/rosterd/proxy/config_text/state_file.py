@@ -9,8 +9,6 @@ Without it, a new worker regards every server as up until a check has failed.
 - A server whose check is ignored has a row too, which keeps the check off: a new worker would take all such servers out
   with their first checks.
 - A static server with a host name has a row with its address, so that it needs no DNS to survive the reload.
-- A row has the 20 mandatory fields of the format. HAProxy would take TLS and the ports of checks from the optional
-  fields, and so undo an edit of them.
 
 Sources: HAProxy's management guide, "show servers state"; configuration manual, "server-state-file" and
 "load-server-state-from-file"; `src/server_state.c`.
@@ -29,6 +27,17 @@ from rosterd.model import Address, AdminState, Options, RunningServer, ServerKey
 from rosterd.model.running import WAIT_SERVER
 from rosterd.proxy.config_text.lines import template_numbers, unquoted
 from rosterd.proxy.config_text.parser import Section, sections_of
+from rosterd.proxy.config_text.state_rows import (
+    ADDRESS_FIELD,
+    BACKEND_FIELD,
+    FAILED,
+    HEALTHY,
+    IGNORED,
+    SERVER_FIELD,
+    UNTRIED,
+    OpState,
+    StateRow,
+)
 from rosterd.proxy.runtime_api.responses import Recent, read_address
 from rosterd.proxy.runtime_api.servers_state import HealthRow, health_rows
 from rosterd.services.servers import static_host
@@ -132,9 +141,6 @@ _SPREAD = re.compile(r"(?m)^[ \t]*max-spread-checks\b")
 _BACKEND_NAME = re.compile(r"\n[ \t]*(?:backend|listen)[ \t]+(\S+)")
 _WAIT_LINE = re.compile(rf"\n[ \t]*server {WAIT_SERVER} ")
 
-_STOPPING = 3
-"""A value of srv_op_state: one check that passes ends this state."""
-
 
 def new_server_rows(backends: Mapping[str, Mapping[str, RunningServer]], text: str) -> str:
     """Return the rows of the state file for the servers that `text` has and `backends`, which run now, do not have.
@@ -195,7 +201,7 @@ def _location(endpoint: str) -> tuple[Address, int] | None:
 
 def _row(backend: str, name: str, server: CheckedServer) -> str:
     port = server.endpoint.rpartition(":")[2]
-    return f"0 {backend} 0 {name} - {_STOPPING} 0 0 0 0 1 0 0 6 0 0 0 - {port} -\n"
+    return StateRow(backend, name, port, OpState.STOPPING).line
 
 
 # --- known servers -----------------------------------------------------------------------------------------------
@@ -205,14 +211,6 @@ NO_HEALTH = "1\n"
 
 _FILE = "server-state-file"
 _LOAD = "load-server-state-from-file"
-
-# Values of srv_op_state, and the bits of srv_admin_state that an agent can set.
-_DOWN = 0
-_RUNNING = 2
-_IGNORED = " 17 2 100 2 0 0 0 -"
-"""The fields of a check that is off after it has failed. HAProxy lowers its health of 100 to the possible maximum."""
-
-_ADMIN_BITS = {AdminState.READY: 0, AdminState.MAINT: 1, AdminState.DRAIN: 8}
 
 _SOCKETS = ("unix@", "abns@", "abnsz@")
 
@@ -247,7 +245,7 @@ def _without_agent(row: HealthRow) -> HealthRow:
 
 def servers_in(content: str) -> int:
     """Return the number of servers in the content of a state file that get no traffic."""
-    return content.count("\n") - 1 - content.count(_IGNORED)
+    return content.count("\n") - 1 - content.count(f" {IGNORED} ")
 
 
 def _has_row(row: HealthRow) -> bool:
@@ -266,24 +264,26 @@ def _is_out_by_agent(row: HealthRow) -> bool:
 
 
 def _line(row: HealthRow) -> str:
-    """Return the fields in the format's order, from `be_id` to `srvrecord`; "-" and 0 leave HAProxy's value unchanged.
-
-    HAProxy reads a weight only if the row's initial weight is that of the configuration: 0 and 0 leave the configured
-    weight. The check has not run in the new worker (1), has failed (2) or has no result yet (0), and is enabled (6).
-    """
     if not _gets_no_traffic(row):
-        return f"0 {row.backend} 0 {row.server} - {_RUNNING} 0 0 0 {row.age_s}{_IGNORED} {row.port} -\n"
-    weights = f"{row.weight} {row.initial_weight}" if row.has_agent else "0 0"
-    head = f"0 {row.backend} 0 {row.server} - {_op_state(row)} {_ADMIN_BITS[row.out_by_agent]} {weights} {row.age_s}"
-    result = 0 if row.stopping and row.never_checked else 2
-    return f"{head} 1 {result} 0 6 0 0 0 - {row.port} -\n"
+        return StateRow(row.backend, row.server, row.port, OpState.RUNNING, IGNORED, age_s=row.age_s).line
+    return StateRow(
+        row.backend,
+        row.server,
+        row.port,
+        _op_state(row),
+        check=UNTRIED if row.stopping and row.never_checked else FAILED,
+        admin_state=row.out_by_agent,
+        weight=row.weight if row.has_agent else 0,
+        initial_weight=row.initial_weight if row.has_agent else 0,
+        age_s=row.age_s,
+    ).line
 
 
-def _op_state(row: HealthRow) -> int:
+def _op_state(row: HealthRow) -> OpState:
     if row.stopping:
-        return _STOPPING
+        return OpState.STOPPING
     # A server that only its agent keeps out comes back with the agent's next answer, without `rise` successful checks.
-    return _RUNNING if row.up and _is_out_by_agent(row) else _DOWN
+    return OpState.RUNNING if row.up and _is_out_by_agent(row) else OpState.DOWN
 
 
 def _is_at(row: HealthRow, endpoint: str) -> bool:
@@ -327,15 +327,17 @@ def with_addresses(
     """Return a state file with the last address of each of `hosts`, unless its name has `resolved` to others."""
     if not hosts:
         return content
-    rows = {(words[1], words[3]): words for words in map(str.split, content.splitlines()[1:])}
+    rows = {(words[BACKEND_FIELD], words[SERVER_FIELD]): words for words in map(str.split, content.splitlines()[1:])}
     for (backend, name), host in hosts.items():
         server = backends.get(backend, {}).get(name)
         if server is None or server.address is None:
             continue
         last = str(server.address)
         addresses = resolved.get(host, (last,))
-        as_without_row = f"0 {backend} 0 {name} - {_RUNNING} 0 0 0 0 1 0 100 6 0 0 0 - {server.port} -"
-        rows.setdefault((backend, name), as_without_row.split())[4] = last if last in addresses else addresses[0]
+        as_without_row = StateRow(backend, name, str(server.port), OpState.RUNNING, HEALTHY).line
+        rows.setdefault((backend, name), as_without_row.split())[ADDRESS_FIELD] = (
+            last if last in addresses else addresses[0]
+        )
     return NO_HEALTH + "".join(f"{' '.join(words)}\n" for words in rows.values())
 
 

@@ -1,0 +1,76 @@
+"""The format of a row in HAProxy's server state file. Pure.
+
+A row has the 20 mandatory fields. HAProxy would take TLS and the ports of checks from the optional ones, and so undo
+an edit of them.
+
+Sources: HAProxy's management guide, "show servers state"; `src/server_state.c`.
+"""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import NamedTuple
+
+from rosterd.model import AdminState
+
+BACKEND_FIELD, SERVER_FIELD, ADDRESS_FIELD = 1, 3, 4
+
+_ADMIN_BITS = {AdminState.READY: 0, AdminState.MAINT: 1, AdminState.DRAIN: 8}
+
+_STATUS_INITIAL, _STATUS_BAD_RESPONSE = 1, 17
+_RESULT_UNKNOWN, _RESULT_FAILED = 0, 2
+_CONFIGURED, _ENABLED = 2, 4
+_FULL_HEALTH = 100
+"""HAProxy lowers it to the maximum that `rise` and `fall` allow."""
+
+
+class OpState(IntEnum):
+    DOWN = 0
+    RUNNING = 2
+    STOPPING = 3
+    """One check that passes ends this state."""
+
+
+class Check(NamedTuple):
+    """The fields of a server's checks, from `srv_check_status` to `srv_agent_state`."""
+
+    status: int = _STATUS_INITIAL
+    result: int = _RESULT_UNKNOWN
+    health: int = 0
+    state: int = _CONFIGURED | _ENABLED
+    agent_state: int = 0
+
+    def __str__(self) -> str:
+        return " ".join(map(str, self))
+
+
+UNTRIED = Check()
+FAILED = Check(result=_RESULT_FAILED)
+HEALTHY = Check(health=_FULL_HEALTH)
+IGNORED = Check(_STATUS_BAD_RESPONSE, _RESULT_FAILED, _FULL_HEALTH, state=_CONFIGURED)
+"""A check that is off after it has failed."""
+
+
+class StateRow(NamedTuple):
+    """HAProxy reads `weight` only if `initial_weight` is that of the configuration, so the defaults change nothing."""
+
+    backend: str
+    server: str
+    port: str
+    op_state: OpState
+    check: Check = UNTRIED
+    admin_state: AdminState = AdminState.READY
+    weight: int = 0
+    initial_weight: int = 0
+    age_s: int = 0
+
+    @property
+    def line(self) -> str:
+        """The row as HAProxy reads it. Without forced ids it finds the server by name, and "-" keeps its value."""
+        backend_id = server_id = backend_id_forced = server_id_forced = 0
+        address = host_name = srv_record = "-"
+        return (
+            f"{backend_id} {self.backend} {server_id} {self.server} {address} "
+            f"{self.op_state} {_ADMIN_BITS[self.admin_state]} {self.weight} {self.initial_weight} {self.age_s} "
+            f"{self.check} {backend_id_forced} {server_id_forced} {host_name} {self.port} {srv_record}\n"
+        )
