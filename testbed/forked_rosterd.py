@@ -244,7 +244,7 @@ if __name__ == "__main__":
     gc.disable()
 
     import rosterd.admin.server
-    import rosterd.cli.dry_run
+    import rosterd.cli.check
     import rosterd.daemon  # noqa: F401  the forks use these modules
     from rosterd.config import render_process, server_loops
     from rosterd.config.files import with_current_shipped

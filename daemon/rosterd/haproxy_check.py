@@ -62,13 +62,13 @@ async def check_server_lines(renderer: Renders, revision: ConfigRevision) -> Non
         raise TemplateError(f"{revision.template.label}: HAProxy refuses the text with sample servers: {why}")
 
 
-def _master(proxy: ProxySettings) -> Master:
+def master_of(proxy: ProxySettings) -> Master:
     return Master(HAProxySocket(proxy.master_socket, proxy.socket_timeout_s), proxy.reload_timeout_s)
 
 
 async def _validate(proxy: ProxySettings, text: str, copies: Copies) -> tuple[tuple[str, ...], str]:
     """Run `haproxy -c`; return its warnings, and the text with the paths that were used."""
-    seen = _master(proxy).process_context()
+    seen = master_of(proxy).process_context()
     with mirror_of(proxy.config_file.parent) as directory:
         if str(proxy.tls_dir) in text:
             # The copies are the daemon's, and those of new certificates may not exist yet.
@@ -93,7 +93,7 @@ async def _validate(proxy: ProxySettings, text: str, copies: Copies) -> tuple[tu
 
 async def _check(proxy: ProxySettings, text: str, copies: Copies) -> tuple[str, ...]:
     warnings, text = await _validate(proxy, text, copies)
-    master = _master(proxy)
+    master = master_of(proxy)
     seen = master.process_context()
     try:
         version = (await master.processes()).version

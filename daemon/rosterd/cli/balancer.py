@@ -21,7 +21,7 @@ from typing import Final
 import click
 import psutil
 
-from rosterd.cli import dry_run as file_check
+from rosterd.cli import check as file_check
 from rosterd.cli import shared_address, wheel_install
 from rosterd.cli.balancer_setup import (
     DROP_IN,

@@ -620,9 +620,9 @@ def check(*, settings: Path | None) -> int:
     from rosterd.cli.head_start import render_child
 
     with render_child(settings) as child:
-        from rosterd.cli import dry_run
+        from rosterd.cli import check as file_check
 
-        return dry_run.check(settings, child)
+        return file_check.check(settings, child)
 
 
 @app.listed(CONFIGURE, "Show what would change in HAProxy, and why.", click.Command)

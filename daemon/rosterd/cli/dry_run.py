@@ -1,4 +1,4 @@
-"""`rosterd check`, `render` and `plan`: try the settings and template on disk, without changing anything.
+"""`rosterd render` and `plan`: try the settings and template on disk, without changing anything.
 
 Each returns its exit code. `child` is the render process, which the caller closes. The coroutines of `render` and
 `plan` return only that code: `asyncio.run` formats its task's result, which takes a third of a second for ten
@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -23,36 +22,27 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from rosterd.admin.client import asked
-from rosterd.admin.http.certificate import certificate_of
 from rosterd.api.members import MAX_FILE_BYTES, records_in, records_of
-from rosterd.api.problems import OPEN_GOSSIP, SOON_S
-from rosterd.api.status import day_of, dry_run_answer
-from rosterd.certificates.admission import Admission, uncovered
+from rosterd.api.status import dry_run_answer
+from rosterd.certificates.admission import Admission
 from rosterd.certificates.automatic import name_in
-from rosterd.certificates.changes import Copies, CopyChange, Wanted, changes_of_haproxy, covers, file_of
-from rosterd.certificates.folder import NOTHING_FOUND
+from rosterd.certificates.changes import Copies, CopyChange, changes_of_haproxy, file_of
 from rosterd.certificates.keeper import loaded_certificates, read_copies
 from rosterd.config.files import Sources, load_within, template_within
 from rosterd.config.harmful_edits import harm_to_services
-from rosterd.config.ignored_settings import ignored_settings
 from rosterd.config.last_good import check_state_dir
-from rosterd.config.older_templates import outdated_lines
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
 from rosterd.config.revision import ConfigRevision, is_of_revision
-from rosterd.config.rule_files import ignored_heads, with_rule_files
-from rosterd.config.template_types import Loops
-from rosterd.config.template_variables import SAMPLES, in_each_service
+from rosterd.config.rule_files import with_rule_files
 from rosterd.errors import (
     ConfigFileError,
     ConfigRefused,
     MembersFileError,
     ProxyBinaryError,
     RosterdError,
-    SerfError,
     SettingsError,
 )
-from rosterd.haproxy_check import check_texts
 from rosterd.members.table import EMPTY, ROLE, Table, advance, inherit
 from rosterd.model import (
     Address,
@@ -75,12 +65,11 @@ from rosterd.model import (
 )
 from rosterd.paths import DEFAULT_CERTIFICATE
 from rosterd.policy import Decision, PolicyInput, ServersByBackend, answers_in, decide, inherited_lines
-from rosterd.policy.candidates import Ports, ambiguous_ports
+from rosterd.policy.candidates import Ports
 from rosterd.policy.inputs import with_nodes
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.host_map import hosts_in
 from rosterd.proxy.config_text.node_comments import nodes_in
-from rosterd.proxy.config_text.state_file import reads_server_state
 from rosterd.proxy.runtime_api.actions import lines_of
 from rosterd.proxy.runtime_api.responses import read_address
 from rosterd.proxy.runtime_api.worker import OBSERVE_WITH_SESSIONS
@@ -91,15 +80,14 @@ from rosterd.reconcile.claims_file import ClaimsFile
 from rosterd.reconcile.planning.diff import PlanningContext
 from rosterd.reconcile.planning.planner import Planned, PlannerInput, next_plan
 from rosterd.reconcile.planning.running_config import template_servers_of, text_on_disk
-from rosterd.serf.rpc import gossip_encryption
 from rosterd.services.blocks import DeclaredService
 from rosterd.services.claims import Claims
 from rosterd.services.liveness import only_connecting
 from rosterd.services.route_map import steered_entries
-from rosterd.services.routes import Route, unintended_default
+from rosterd.services.routes import Route
 from rosterd.services.steering import Steering
 from rosterd.services.table import withholding
-from rosterd.settings import ServiceSettings, Settings, doubtful_values, ignored_variables
+from rosterd.settings import ServiceSettings, Settings
 from rosterd.system.file_reader import FilesHang, read_within
 from rosterd.system.files import label_of, not_utf8, opened, read_all
 from rosterd.system.network import read_addresses
@@ -125,22 +113,6 @@ async def revision_of(loaded: Settings, settings_file: Path | None, renderer: Re
     return await renderer.revision(with_rule_files(loaded), text.template())
 
 
-def certificate_warnings(loaded: Settings, found: Wanted) -> tuple[str, ...]:
-    """Return warnings about the certificates that were found."""
-    if not loaded.tls.is_on:
-        return ()
-    files, key = found.files, f"tls.certificates {loaded.tls.certificates}"
-    if not files and not loaded.tls.acme:
-        return (f"{key}: {NOTHING_FOUND}",)
-    soon = time.time() + SOON_S
-    expiring = ((each.file, each.expires_at) for each in files if each.expires_at is not None)
-    names = frozenset(name.lower() for each in files for name in each.names)
-    return (
-        *(f"{key}/{file}: the certificate expires on {day_of(at)}" for file, at in expiring if at < soon),
-        *(warning for host in _hosts(loaded) if not covers(names, host) for warning in uncovered(host, loaded.acme)),
-    )
-
-
 async def certificate_changes(loaded: Settings, socket: HAProxySocket) -> Mapping[str, CopyChange]:
     """Return what the running HAProxy lacks of the certificates, by the names of their files. Raises `ProxyError`."""
     if not loaded.tls.is_on:
@@ -155,10 +127,6 @@ async def certificate_changes(loaded: Settings, socket: HAProxySocket) -> Mappin
     changes = changes_of_haproxy(copies, running, ())
     files = {file_of(path): change for path, change in changes.items() if path != DEFAULT_CERTIFICATE}
     return {file: change for file, change in files.items() if not (loaded.tls.acme and name_in(file))}
-
-
-def _hosts(loaded: Settings) -> Iterator[str]:
-    return (host.lower() for service in loaded.services for host in (*service.hosts, *service.redirect_from))
 
 
 def with_shares(
@@ -544,64 +512,3 @@ def _warn_of_left_out(members: Iterable[tuple[str, str]]) -> None:
         by_reason.setdefault(reason, []).append(name)
     for reason, names in by_reason.items():
         click.echo(f"rosterd: warning: left out ({reason}): {', '.join(names)}", err=True)
-
-
-AGENT_WITHIN_S = 1.0
-"""How long `check` waits for the agent; without a response, it checks the files alone."""
-
-
-def check(settings_file: Path | None, child: RenderChild) -> int:
-    """Read settings and template, and let `haproxy -c` check the rendered text, without servers and with samples."""
-    renderer = Renderer(child)
-    loaded = load_within(settings_file)
-    revision = asyncio.run(revision_of(loaded, settings_file, renderer))
-    certificate_of(loaded.admin)
-    certificates = asyncio.run(Admission().checked(loaded))
-    warnings = [*certificate_warnings(loaded, certificates)]
-    revision.check_rules()
-    check_against_daemon(revision)
-    warnings += (*ambiguous_ports(loaded.services), *ignored_settings(revision.template, loaded))
-    if revision.template.may_ignore_lines:
-        from rosterd.config.template_engine import ignored_lines  # noqa: PLC0415  most templates need no parser here
-
-        warnings += ignored_lines(revision.template)
-    warnings += doubtful_values(loaded.services, loaded.proxy.last_server_grace_s)
-    warnings += unintended_default(loaded.services, loaded.proxy.unrouted)
-    warnings += ignored_heads(revision.settings)
-    warnings += outdated_lines(revision.template, revision.without_servers.default_service)
-    revision = revision.with_samples()
-    samples = [in_each_service(revision.services, servers) for servers in ((), SAMPLES)]
-    texts = [asyncio.run(_text_of(renderer, revision, backends)) for backends in samples]
-    warnings += check_texts(loaded.proxy, texts, revision.template.source, certificates.copies)
-    if not reads_server_state(texts[0], str(loaded.proxy.server_state_file)):
-        warnings.append(
-            f"{loaded.proxy.template_file}: has a server-state-file or load-server-state-from-file line of its own, so "
-            "a reload forgets which servers were down: remove the line, and rosterd adds what is needed"
-        )
-    if not loaded.policy.networks and asyncio.run(_gossip_is_open(loaded)):
-        warnings.append(OPEN_GOSSIP)
-    for variable in ignored_variables():
-        click.echo(
-            f"rosterd: warning: {variable} is ignored: a container platform set it; it is not a setting", err=True
-        )
-    for warning in warnings:
-        click.echo(f"rosterd: warning: {warning}", err=True)
-    loops = Loops(frozenset(revision.table.by_name), revision.variables(samples[1]).services)
-    if why := asyncio.run(renderer.separated(revision, revision.without_servers, loops)).obstacle:
-        click.echo(f"note: each change renders the whole template, which is slow with thousands of servers: {why}")
-    click.echo(f"settings, template {loaded.proxy.template_file} and the configuration made from them are valid")
-    return 0
-
-
-async def _text_of(renderer: Renderer, revision: ConfigRevision, backends: tuple[Backend, ...]) -> str:
-    return (await renderer.desired(revision, backends)).text
-
-
-async def _gossip_is_open(loaded: Settings) -> bool:
-    """Return True if the agent reports that gossip is not encrypted; False if it does not respond in time."""
-    try:
-        async with asyncio.timeout(AGENT_WITHIN_S):
-            encrypted = await gossip_encryption(loaded.serf.host_port, loaded.serf.plain_auth_key)
-    except (SerfError, TimeoutError):
-        return False
-    return encrypted is False

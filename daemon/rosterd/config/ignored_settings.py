@@ -2,20 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 
-from rosterd.config.template import Template
+from rosterd.config.template import SHIPPED_PREFIX, Template
 from rosterd.model.memo import once_for_each
 from rosterd.services.keys import Duty, InTemplate, duties, honoured
 from rosterd.services.routes import default_service
 from rosterd.settings import ServiceSettings, Settings
 
+_LOGGING = f"{SHIPPED_PREFIX}logging"
+"""This fragment reads keys without putting them into effect."""
 
-def ignored_settings(template: Template, settings: Settings, duty: Duty = Duty.SHOULD) -> Iterator[str]:
-    """Yield a sentence for each key with this duty that is set, and that the template does not mention."""
-    source = "".join((template.source, *(part.source for part in template.parts)))
-    for key, use in dict(_duties(settings)).items():
-        if use.duty is duty and use.word not in source:
+
+def ignored_settings(
+    template: Template, settings: Settings, duty: Duty = Duty.SHOULD, with_cookie: Container[str] = ()
+) -> Iterator[str]:
+    """Yield a sentence for each key with this duty that is set, and that the template does not mention.
+
+    The services `with_cookie` have a `cookie` line. There, `sticky = "cookie"` tells rosterd how to drain a server.
+    """
+    source = "".join((template.source, *(part.source for part in template.parts if part.name != _LOGGING)))
+    unmet = {key: use for key, use in _duties(settings) if use.duty is duty}
+    if all(each.sticky == "cookie" and each.name in with_cookie for each in settings.trial_services if each.sticky):
+        unmet.pop("services.sticky", None)
+    for key, use in unmet.items():
+        if use.word not in source:
             yield f"{template.label}: ignores {key}: copy the lines that use it from the shipped template"
 
 

@@ -32,6 +32,7 @@ _INCLUDES_SHIPPED = re.compile(rf'(?m)^\{{% (?:include|from|extends) "({SHIPPED_
 _JINJA_COMMENT = re.compile(r"(?ms)^\{#.*?#\}")
 _TAG = re.compile(r"(?s)\{#.*?(?:#\}|\Z)|(\{\{.*?(?:\}\}|\Z)|\{%.*?(?:%\}|\Z))")
 """A comment of Jinja, or in the group an expression or a statement."""
+_OUTLINE = re.compile(rf'\{{% (?:extends "{SHIPPED}"|block \w+|endblock) %\}}')
 _SERVICE_BY_NAME = re.compile(r"""\bservices(?:\[["'][^"']*["']\]|\.\w+)""")
 _ROUTES = re.compile(r"\b(?:hosts_file|routes|default_service|hosts|paths)\b")
 _BINDS = re.compile(r"(?<!tls\.)\bbind\b")
@@ -80,6 +81,11 @@ class Template:
         """False if the template does not use the variables for balancers, which then need not be tracked."""
         sources = (self.source, *(part.source for part in self.parts))
         return any(_BALANCERS.search(_COMMENT.sub("", source)) for source in sources if "balancer" in source)
+
+    @property
+    def has_own_lines(self) -> bool:
+        """False if the template extends the shipped one, and fills no block."""
+        return bool(_OUTLINE.sub("", _COMMENT.sub("", self.source)).strip())
 
     @property
     def uses_routes(self) -> bool:

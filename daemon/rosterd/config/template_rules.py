@@ -124,7 +124,7 @@ def broken_rules(
         found += _of_counters(trial.judged, proxy)
     sentences: dict[tuple[str, str], str] = {}
     for each in found:
-        place = _place(each.text, template)
+        place = place_of_line(each.text, template)
         sentences.setdefault((each.key, place), _sentence(each, place))
     return (*_trailing_whitespace(template), *sentences.values())[:MAX_RULES_SHOWN] if sentences else ()
 
@@ -297,7 +297,7 @@ def _sentence(rule: BrokenRule, place: str) -> str:
     return f"{place}: {rule.what}: {rule.remedy} (line {rule.line} of the text with sample servers: {quoted})"
 
 
-def _place(line: str, template: Template) -> str:
+def place_of_line(line: str, template: Template) -> str:
     """Return the template's file and line that made this line of the text; only the file if it is not certain."""
     files = ((template.label, template.source), *((part.label, part.source) for part in template.parts))
     found = [(label, number) for label, source in files if (number := template_line(line, source)) is not None]

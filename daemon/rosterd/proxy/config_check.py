@@ -74,6 +74,16 @@ async def check(
     return messages.warnings
 
 
+async def version_of_binary(binary: str, deadline_s: float) -> str:
+    """Return the version that the program prints, such as `2.6.12-1`; empty if it fails, which `check` reports."""
+    try:
+        async with asyncio.timeout(deadline_s):
+            _, output = await _run(binary, "-v", directory=None)
+    except (TimeoutError, OSError):
+        return ""
+    return output.partition(" version ")[2].partition(" ")[0]
+
+
 def _absolute(path: Path) -> str:
     return str(path.absolute())
 

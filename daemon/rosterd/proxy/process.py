@@ -85,6 +85,7 @@ def _shown(read: Callable[[], T]) -> T | None:
 class Capability(IntEnum):
     """Rights that the start of HAProxy may need, with the kernel's numbers."""
 
+    CHOWN = 0
     SETGID = 6
     SETUID = 7
     NET_BIND_SERVICE = 10

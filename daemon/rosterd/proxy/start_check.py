@@ -16,7 +16,7 @@ import grp
 import pwd
 import socket
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import lru_cache, partial
 from ipaddress import IPv6Address, ip_address
@@ -51,12 +51,21 @@ def try_listeners(needs: Needs, held: Needs | None, shown_as: Path) -> None:
     `held` has the addresses that HAProxy listens on. Without it, any port may be HAProxy's own, so a port that is in
     use is no problem, and only addresses are checked.
     """
+    _refuse(listener_problems(needs, held), shown_as)
+
+
+def listener_problems(needs: Needs, held: Needs | None) -> Iterator[tuple[Line, str]]:
     ours = None if held is None else {own for listener in held.listeners for own in _own(listener)}
     for listener in needs.listeners:
         for endpoint, _ in _own(listener):
             if problem := _problem(listener, endpoint, ours):
-                number, words = listener.line
-                raise ConfigRefused(f"[{shown_as}:{number}] : {words}: {problem}")
+                yield listener.line, problem
+                break
+
+
+def _refuse(problems: Iterable[tuple[Line, str]], shown_as: Path) -> None:
+    if found := sorted(problems):
+        raise ConfigRefused("\n".join(f"[{shown_as}:{number}] : {words}: {why}" for (number, words), why in found))
 
 
 def _own(listener: Listener) -> Iterator[_Own]:
@@ -187,9 +196,12 @@ def try_new_listeners(needs: Needs, held: str | None, seen_by: ProcessContext | 
 
 def try_paths_and_rights(needs: Needs, seen_by: ProcessContext | None, version: Version, shown_as: Path) -> None:
     """Raise `ConfigRefused` for a missing path or right. A mount or a user database that hangs blocks the caller."""
-    if seen_by is None:
-        return
-    found = [
+    if seen_by is not None:
+        _refuse(path_and_right_problems(needs, seen_by, version), shown_as)
+
+
+def path_and_right_problems(needs: Needs, seen_by: ProcessContext, version: Version) -> list[tuple[Line, str]]:
+    return [
         *_chroot_problems(needs, seen_by, version),
         *_folder_problems(needs, seen_by),
         *_program_problems(needs, seen_by),
@@ -197,10 +209,6 @@ def try_paths_and_rights(needs: Needs, seen_by: ProcessContext | None, version: 
         *_open_file_problems(needs, seen_by),
         *_low_port_problems(needs, seen_by),
     ]
-    if found:
-        raise ConfigRefused(
-            "\n".join(f"[{shown_as}:{number}] : {words}: {why}" for (number, words), why in sorted(found))
-        )
 
 
 def _chroot_problems(needs: Needs, seen_by: ProcessContext, version: Version) -> Iterator[tuple[Line, str]]:
@@ -209,10 +217,10 @@ def _chroot_problems(needs: Needs, seen_by: ProcessContext, version: Version) ->
             if version < CHROOT_AUTO_SINCE:
                 yield chroot.line, "HAProxy knows 'auto' since 3.4: give the path of an empty directory"
             continue
-        if reason := _no_directory(seen_by.path(chroot.path)):
-            yield chroot.line, f"{chroot.path} {reason}: create an empty directory there, or name another one"
-        elif version < CHROOT_NEEDS_RIGHT_BEFORE and seen_by.lacks(Capability.SYS_CHROOT):
+        if version < CHROOT_NEEDS_RIGHT_BEFORE and seen_by.lacks(Capability.SYS_CHROOT):
             yield chroot.line, "HAProxy does not run as root, and may not change its root: leave the line out"
+        elif reason := _no_directory(seen_by.path(chroot.path)):
+            yield chroot.line, f"{chroot.path} {reason}: create an empty directory there, or name another one"
 
 
 def _folder_problems(needs: Needs, seen_by: ProcessContext) -> Iterator[tuple[Line, str]]:
@@ -241,7 +249,7 @@ def _program_problems(needs: Needs, seen_by: ProcessContext) -> Iterator[tuple[L
 def _identity_problems(needs: Needs, seen_by: ProcessContext) -> Iterator[tuple[Line, str]]:
     for line, keyword, value in needs.identities:
         is_user = keyword in ("user", "uid")
-        number = _number_of(keyword, value)
+        number = number_of(keyword, value)
         own = seen_by.uid if is_user else seen_by.gid
         right = Capability.SETUID if is_user else Capability.SETGID
         if number is not None and own is not None and number != own and seen_by.lacks(right):
@@ -249,7 +257,8 @@ def _identity_problems(needs: Needs, seen_by: ProcessContext) -> Iterator[tuple[
             yield line, f"HAProxy does not run as root, and may not become another {kind}: leave the line out"
 
 
-def _number_of(keyword: str, value: str) -> int | None:
+def number_of(keyword: str, value: str) -> int | None:
+    """Return the id that a `user`, `uid`, `group` or `gid` names; None if this machine does not know it."""
     try:
         match keyword:
             case "user":

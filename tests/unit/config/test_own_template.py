@@ -134,3 +134,9 @@ async def test_daemon_starts_from_the_last_good_settings_if_a_service_lacks_its_
 
 def test_no_member_can_claim_a_listener_of_the_template():
     assert (ip_address("192.0.2.1"), 8443) in revision_of(f"frontend www\n    bind 192.0.2.1:8443\n{BACKEND}").binds
+
+
+@pytest.mark.parametrize("node", ["id", "weight", "disabled"])
+def test_node_that_is_named_like_an_option_keeps_its_cookie(node):
+    desired = desired_of(revision_of(BACKEND), (Backend("web", (replace(SAMPLES[0], node_tag=node),)),))
+    assert list(desired.contents.options.values()) == [("check", "cookie", node)]

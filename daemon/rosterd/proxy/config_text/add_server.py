@@ -50,27 +50,40 @@ def addition(config: ParsedConfig | None, service: str, server: str, version: st
     """Return how to add a member's server; `version` is as HAProxy reports it (`2.6.12-1+deb12u4`)."""
     if config is None or (options := config.options.get((service, server))) is None:
         return Addition((), "the configuration has no such server line")
-    found = _addition(config.proxies[service], options, version)
-    if any(word == "track" and value.endswith(f"/{server}") for word, value in pairwise(found.options)):
+    if found := obstacles(config, service, server, version):
+        return Addition((), found[0])
+    return Addition(_command_options(options, version), "")
+
+
+def obstacles(config: ParsedConfig, service: str, server: str, version: str) -> tuple[str, ...]:
+    """Return each reason why only a reload can add a member's server, which has a line in the configuration."""
+    options = config.options[service, server]
+    found = _obstacles(config.proxies[service], options, version)
+    if any(word == "track" and value.endswith(f"/{server}") for word, value in pairwise(options)):
         # The same member's server in the other service has just been added too.
-        return Addition(found.options, "HAProxy lets no server track one that was added at run time")
+        return ("HAProxy lets no server track one that was added at run time", *found)
     return found
 
 
 @lru_cache(maxsize=100)  # hundreds of servers with the same options may join at once
-def _addition(proxy: ProxyOptions, written: Options, version_text: str) -> Addition:
-    version = version_of(version_text)
+def _obstacles(proxy: ProxyOptions, written: Options, version_text: str) -> tuple[str, ...]:
+    version, found = version_of(version_text), []
     if proxy.conditional:
-        return Addition((), f"a '{proxy.conditional}' line of its backend stands under .if")
+        found.append(f"a '{proxy.conditional}' line of its backend stands under .if")
     if obstacle := _balance_obstacle(proxy):
-        return Addition((), obstacle)
+        found.append(obstacle)
     if proxy.dynamic_cookie and version < DYNAMIC_COOKIE_SINCE:
-        return Addition((), "this HAProxy gives no dynamic cookie to a server that is added at run time")
+        found.append("this HAProxy gives no dynamic cookie to a server that is added at run time")
     if any(word != unquoted(word) for word in written):
-        return Addition((), "its options have quotes or escapes")
-    words = list(_effective(written, version))
-    options = (*words, *_implied(words))
-    return Addition(options, _option_obstacle(options, version))
+        found.append("its options have quotes or escapes")
+    found += _option_obstacles(_command_options(written, version_text), version)
+    return tuple(dict.fromkeys(found))
+
+
+@lru_cache(maxsize=100)
+def _command_options(written: Options, version_text: str) -> Options:
+    words = list(_effective(written, version_of(version_text)))
+    return (*words, *_implied(words))
 
 
 def _effective(words: Iterable[str], version: tuple[int, int]) -> Iterator[str]:
@@ -96,15 +109,14 @@ def _implied(words: Sequence[str]) -> Iterator[str]:
         yield "check-ssl"
 
 
-def _option_obstacle(options: Sequence[str], version: tuple[int, int]) -> str:
+def _option_obstacles(options: Sequence[str], version: tuple[int, int]) -> Iterator[str]:
     if len(options) > MAX_OPTIONS:
-        return f"its line has {len(options)} options, and HAProxy takes {MAX_OPTIONS} at run time"
+        yield f"its line has {len(options)} options, and HAProxy takes {MAX_OPTIONS} at run time"
     for word in options:
         if is_refused_by_add_server(word, version):
-            return f"this HAProxy does not take '{word}' at run time"
-        if not is_word(word):
-            return f"{word!r} cannot be part of a command"
-    return ""
+            yield f"this HAProxy does not take '{word}' at run time"
+        elif not is_word(word) and word == unquoted(word):
+            yield f"{word!r} cannot be part of a command"
 
 
 def _balance_obstacle(proxy: ProxyOptions) -> str:

@@ -43,15 +43,19 @@ def explain(message: str, path: str, text: str, template: str) -> str:
 
 def template_line(line: str, template: str) -> int | None:
     """Return the number of the template's line that made this line; None if no line, or more than one, can have."""
-    wanted = line.strip()
+    wanted = _plain(line)
     if not wanted:
         return None
-    sources = template.split("\n")
+    sources = [_plain(source) for source in template.split("\n")]
     same = [number for number, source in enumerate(sources, 1) if source.strip() == wanted]
     if same:
         return same[0] if len(same) == 1 else None
     matching = [number for number, pattern in _patterns(sources) if pattern.fullmatch(wanted)]
     return matching[0] if len(matching) == 1 else None
+
+
+def _plain(line: str) -> str:
+    return " ".join(line.split())
 
 
 def _patterns(sources: list[str]) -> Iterator[tuple[int, re.Pattern[str]]]:

@@ -17,7 +17,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Se
 from dataclasses import dataclass
 from functools import lru_cache
 from hashlib import blake2b
-from itertools import chain, pairwise, takewhile
+from itertools import chain, islice, pairwise, takewhile
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -310,6 +310,9 @@ def _without_managed(words: Iterable[str]) -> Iterator[str]:
     for word in rest:
         if word in {"id", "weight"}:
             next(rest, None)
+        elif word in _WITH_NAME:
+            yield word
+            yield from islice(rest, 1)
         elif word not in {"disabled", "enabled"}:
             yield word
 

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import Literal, TypeAlias
 
 from rosterd.model import Endpoint
@@ -36,6 +37,8 @@ _PEERS = ("peer", "server")
 _BINDS = ("bind", "dgram-bind")
 _READ_WHOLE = ("global", "program", "peers")
 """Of the other sections, only the `_BINDS` matter."""
+
+_OWNERS = ("user", "uid", "group", "gid")
 
 _MAX_DIGITS = 12
 
@@ -87,6 +90,8 @@ class Needs:
     chroots: list[NeededPath] = field(default_factory=list)
     programs: list[NeededPath] = field(default_factory=list)
     identities: list[tuple[Line, str, str]] = field(default_factory=list)
+    socket_owners: list[tuple[Line, str, str]] = field(default_factory=list)
+    """The same for these words among the options of a unix socket."""
     open_files: list[NeededFiles] = field(default_factory=list)
     fd_hard_limit: int | None = None
     """The limit of open files that HAProxy sets for itself, as root or not."""
@@ -168,6 +173,7 @@ def _take_addresses(
     for address in addresses.split(","):
         if path := _socket_path(address):
             needs.socket_files.append(NeededPath(line, prefix + path))
+            needs.socket_owners += ((line, word, value) for word, value in pairwise(options) if word in _OWNERS)
             continue
         bare, by_prefix = _without_prefix(address)
         needs.listeners.append(

@@ -1,0 +1,70 @@
+"""Finds what makes a join reload HAProxy, and says what such a reload does to open sessions."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from rosterd.config.review.proxies import Finding, Proxy
+from rosterd.model import ParsedConfig
+from rosterd.proxy.config_text.add_server import obstacles
+from rosterd.proxy.config_text.parser import frame_changes
+from rosterd.settings import ReloadSettings
+
+MAX_NAMES = 5
+
+
+def join_reloads(
+    before: ParsedConfig, after: ParsedConfig, proxies: Sequence[Proxy], version: str, reload: ReloadSettings
+) -> Iterator[Finding]:
+    """Yield a finding for each cause, and then one for the effect. Between the configurations, a server has joined."""
+    causes: defaultdict[str, list[str]] = defaultdict(list)
+    for service, server in sorted(after.options.keys() - before.options.keys()):
+        for obstacle in obstacles(after, service, server, version):
+            causes[obstacle].append(service)
+    findings = [Finding(f"each join of {_some(names)} reloads HAProxy: {cause}") for cause, names in causes.items()]
+    if reload.on_text != "warn":
+        findings += _dependent_lines(before, after)
+    if findings:
+        yield from findings
+        yield _effect(after, proxies, reload)
+
+
+def _dependent_lines(before: ParsedConfig, after: ParsedConfig) -> Iterator[Finding]:
+    added = {change.section: change.line for change in frame_changes(before, after) if change.is_added}
+    for section, line in added.items():
+        keyword = line.partition(" ")[0]
+        text = f"each join reloads HAProxy: a `{keyword}` line of {section} depends on which servers there are"
+        if keyword == "server" and section.startswith(("backend", "listen")):
+            text += ". To avoid that, make this section a service too, with the same `match`"
+        yield Finding(text, line)
+    for service, backups in after.backups.items():
+        if sum((service, name) in after.options for name in backups.rest) > 1:
+            cause = "only a reload puts a `backup` server before another one. `option allbackups` needs no order"
+            yield Finding(f"a join of {service} can reload HAProxy: {cause}")
+    changed = {key[0] for key, options in before.options.items() if after.options.get(key, options) != options}
+    if changed:
+        yield Finding(f"a join of {_some(sorted(changed))} can reload HAProxy: it changes the options of other servers")
+
+
+def _effect(config: ParsedConfig, proxies: Sequence[Proxy], reload: ReloadSettings) -> Finding:
+    sessions = "WebSockets and long requests"
+    if tcp := [each.name for each in proxies if each.head.has_servers and not each.is_http]:
+        sessions = f"the TCP sessions of {_some(tcp)}"
+    limits = [line for section, line in config.frame if section == "global" and line.startswith("hard-stop-after ")]
+    if limits:
+        return Finding(
+            f"after each such reload, `{limits[-1]}` cuts the sessions of all backends that are still open, "
+            f"such as {sessions}: choose a time that they do not outlast",
+            limits[-1],
+        )
+    at_limit = "further joins wait" if reload.on_worker_limit == "wait" else "the oldest is ended with its sessions"
+    return Finding(
+        f"without `hard-stop-after`, each such reload leaves an old worker for open sessions, such as {sessions}. "
+        f"With {reload.max_old_workers} old workers, {at_limit}: see reload.max_old_workers and reload.on_worker_limit"
+    )
+
+
+def _some(names: Sequence[str]) -> str:
+    more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
+    return ", ".join(names[:MAX_NAMES]) + more

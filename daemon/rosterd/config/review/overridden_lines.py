@@ -1,0 +1,27 @@
+"""Finds lines that lose their effect where a line of the operator's meets one of rosterd's."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from rosterd.config.review.proxies import Finding, Proxy
+from rosterd.model import ParsedConfig
+
+_JSON_LOG = ('"event": "request.ended"', '"event": "connection.ended"')
+
+
+def overridden_description(config: ParsedConfig) -> Iterator[Finding]:
+    for section, line in config.frame:
+        if section == "global" and line.startswith("description "):
+            remedy = "to keep your text on the statistics page, write it after `stats show-desc`"
+            yield Finding(f"HAProxy shows rosterd's `description` in place of this one: {remedy}", line)
+
+
+def overridden_json_log(proxy: Proxy) -> Iterator[Finding]:
+    has_json_log = False
+    for line in proxy.lines:
+        match line.words:
+            case ["log-format", text] if any(event in text for event in _JSON_LOG):
+                has_json_log = True
+            case ["option", "httplog" | "httpslog" | "tcplog" as name, *_] if has_json_log:
+                yield Finding(f"in {proxy.title}, `option {name}` replaces the JSON access log: remove it", line.text)

@@ -1,0 +1,69 @@
+"""The frontends and backends of a configuration, each with the lines that it inherits from `defaults`."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from rosterd.proxy.config_text.lines import ConfigLine, ConfigSection, section_texts
+
+
+class Finding(NamedTuple):
+    """A warning with its remedy, and the line of the configuration that it is about, if there is one."""
+
+    text: str
+    line: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Proxy:
+    """A `frontend`, `backend` or `listen` section. The inherited lines come first."""
+
+    head: ConfigSection
+    lines: tuple[ConfigLine, ...]
+
+    @property
+    def name(self) -> str:
+        return self.head.name
+
+    @property
+    def title(self) -> str:
+        return f"{self.head.keyword} {self.head.name}"
+
+    @property
+    def is_http(self) -> bool:
+        return self.value("mode") == "http"
+
+    def all(self, *start: str) -> list[ConfigLine]:
+        """Return the lines that begin with these words."""
+        return [line for line in self.lines if tuple(line.words[: len(start)]) == start]
+
+    def last(self, keyword: str) -> ConfigLine | None:
+        """Return the line with this keyword that applies."""
+        return next(reversed(self.all(keyword)), None)
+
+    def value(self, keyword: str) -> str:
+        """Return the arguments of that line; empty if there is none."""
+        line = self.last(keyword)
+        return " ".join(line.words[1:]) if line else ""
+
+    def options_of(self, server: ConfigLine) -> list[str]:
+        """Return the options of a `server` line, after those of the `default-server` lines above it."""
+        above = (line for line in self.all("default-server") if line.number < server.number)
+        return [*(word for line in above for word in line.words[1:]), *server.words[3:]]
+
+
+def proxies_in(text: str) -> list[Proxy]:
+    """Return the proxies of a configuration, without the internal ones of the shipped fragments."""
+    proxies = []
+    named: dict[str, tuple[ConfigLine, ...]] = {}
+    last: tuple[ConfigLine, ...] = ()
+    for number, section in section_texts(text):
+        head = section.head
+        if head.keyword == "defaults":
+            last = (*named.get(head.base, ()), *section.lines(number))
+            if head.name:
+                named[head.name] = last
+        elif (head.has_servers or head.keyword == "frontend") and not head.name.startswith("rosterd:"):
+            proxies.append(Proxy(head, (*named.get(head.base, last), *section.lines(number))))
+    return proxies

@@ -1,0 +1,111 @@
+"""Predicts on which lines HAProxy's start will fail here, also before HAProxy has ever run.
+
+Without a running HAProxy, its rights are taken to be those that the image and the systemd unit give it. That is an
+assumption, so the results are only warnings. What `start_check` finds for a running HAProxy refuses a configuration.
+"""
+
+from __future__ import annotations
+
+import grp
+import os
+import pwd
+import resource
+import stat
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from rosterd.proxy.config_text.lines import config_lines
+from rosterd.proxy.config_text.start_requirements import Line, Needs
+from rosterd.proxy.process import Capability, ProcessContext
+from rosterd.proxy.runtime_api.master import Version
+from rosterd.proxy.start_check import listener_problems, needs_of, number_of, path_and_right_problems
+from rosterd.settings import ProxySettings
+
+_USER_OF_UNIT, _GROUP_OF_UNIT = "haproxy", "rosterd"
+
+
+class _Expected(ProcessContext):
+    """The context of a HAProxy that has yet to start."""
+
+    def cannot_write(self, folder: str) -> bool:
+        """Judge by the folder's mode if HAProxy will be another user than this one."""
+        if self.uid in (None, os.geteuid()):
+            return super().cannot_write(folder)
+        try:
+            found = Path(folder).stat()
+        except OSError:
+            return False
+        if found.st_uid == self.uid:
+            return not found.st_mode & stat.S_IWUSR
+        return not found.st_mode & (stat.S_IWGRP if found.st_gid in _groups_of(self) else stat.S_IWOTH)
+
+
+def start_problems(
+    text: str, proxy: ProxySettings, running: ProcessContext | None, version: Version
+) -> list[tuple[Line, str]]:
+    """Return each line with which HAProxy cannot start, and why. A mount that hangs blocks the caller."""
+    context, needs = running or _expected_context(proxy), needs_of(text)
+    # The unit or the container makes the folders of rosterd's own sockets when it starts.
+    made_later = {proxy.runtime_socket.parent, proxy.state_dir}
+    needs = replace(
+        needs, socket_files=[each for each in needs.socket_files if Path(each.path).parent not in made_later]
+    )
+    found = [*path_and_right_problems(needs, context, version), *_owner_problems(needs, context)]
+    if not context.is_in_other_network:
+        found += listener_problems(needs, held=None)
+    return sorted(found)
+
+
+def lost_logs(text: str, proxy: ProxySettings) -> Iterator[tuple[Line, str]]:
+    """Yield each `log` line whose socket is missing, as /dev/log is in a container. HAProxy starts with it."""
+    for line in config_lines(text):
+        match line.words:
+            case ["log", path, *_] if path.startswith("/") and Path(path) != proxy.syslog_socket and "$" not in path:
+                if not os.path.exists(path):  # noqa: PTH110  it does not raise for a closed folder
+                    target = "{{ proxy.syslog_socket }}" if proxy.syslog_socket else "stdout"
+                    why = f"{path} does not exist, so this log is lost: write `{target}` in its place"
+                    yield (line.number, " ".join(line.written)), why
+
+
+def _expected_context(proxy: ProxySettings) -> ProcessContext:
+    uid: int | None = os.geteuid()
+    gid: int | None = os.getegid()
+    capabilities: int | None = 1 << Capability.NET_BIND_SERVICE
+    max_open_files = None
+    if proxy.user or proxy.group or proxy.chroot:  # these keys are for a HAProxy that starts as root
+        uid = gid = capabilities = None
+    elif uid == 0:
+        uid = number_of("user", _USER_OF_UNIT)
+        gid = number_of("group", _GROUP_OF_UNIT) or number_of("group", _USER_OF_UNIT)
+    else:
+        _, max_open_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return _Expected(
+        root=Path("/"),
+        directory=None,
+        program_path=None,
+        uid=uid,
+        gid=gid,
+        capabilities=capabilities,
+        max_open_files=max_open_files,
+        is_in_other_network=False,
+    )
+
+
+def _groups_of(context: ProcessContext) -> set[int | None]:
+    groups = {context.gid}
+    if context.uid is not None:
+        with suppress(KeyError):
+            name = pwd.getpwuid(context.uid).pw_name
+            groups.update(each.gr_gid for each in grp.getgrall() if name in each.gr_mem)
+    return groups
+
+
+def _owner_problems(needs: Needs, context: ProcessContext) -> Iterator[tuple[Line, str]]:
+    if not context.lacks(Capability.CHOWN) or context.uid is None:
+        return
+    for line, keyword, value in needs.socket_owners:
+        allowed = {context.uid} if keyword in ("user", "uid") else _groups_of(context)
+        if number_of(keyword, value) not in {None, *allowed}:
+            yield line, f"HAProxy does not run as root, and may not give its socket away: leave out `{keyword} {value}`"

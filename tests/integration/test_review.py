@@ -1,0 +1,119 @@
+"""`rosterd check` reviews an operator's own file in one run, without a daemon or a running HAProxy."""
+
+import pytest
+from click.testing import CliRunner
+
+from rosterd.cli import app
+from tests.support.rendering import extending
+
+FILE = """\
+global
+    GLOBAL
+defaults
+    mode http
+    timeout connect 5s
+    timeout client 5s
+    timeout server 5s
+frontend www
+    bind 127.0.0.1:8080
+    FRONTEND
+    default_backend web
+backend web
+    BACKEND
+{% for server in services["web"].servers %}
+    {{ server.line }} check OPTIONS
+{% endfor %}
+"""
+OLD = "server old1 192.0.2.51:80 check"
+
+
+@pytest.fixture
+def warnings(tmp_path):
+    def check(template=FILE, keys="", code=0, **places):
+        for place in "GLOBAL", "FRONTEND", "BACKEND", "OPTIONS":
+            template = template.replace(place, places.get(place, ""))
+        file, settings = tmp_path / "t.j2", tmp_path / "rosterd.toml"
+        file.write_text(template)
+        settings.write_text(
+            '[policy]\nnetworks = ["192.0.2.0/24"]\n[admin]\nlisten = "127.0.0.1:1"\n'
+            f'[proxy]\ntemplate_file = "{file}"\n'
+            f'master_socket = "{tmp_path}/master.sock"\n[[services]]\nname = "web"\n{keys}\n'
+        )
+        result = CliRunner().invoke(app, ["check", "--settings", str(settings)])
+        assert result.exit_code == code, result.output
+        start = f"rosterd: warning: {file}"
+        return [line.removeprefix(start) for line in result.stderr.splitlines() if line.startswith(start)]
+
+    return check
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        {},
+        {"GLOBAL": "daemon\nhard-stop-after 30s", "BACKEND": "balance source\nhash-type consistent"},
+        {"BACKEND": OLD, "keys": "weight = 1"},
+        {"BACKEND": f"default-server weight 100\n{OLD}\nserver sorry 192.0.2.52:80 weight 1 backup"},
+        {
+            "FRONTEND": '{% include "rosterd:json-log" %}',
+            "keys": "[[services]]\nname = 'db'\nmode = 'tcp'",
+            "template": FILE + 'listen db\nbind 127.0.0.1:5432\nmode tcp\n{% include "rosterd:json-tcp-log" %}\n'
+            "{% for server in services.db.servers %}\n{{ server.line }}\n{% endfor %}\n",
+        },
+        {
+            "template": extending(frontend="http-request deny if METH_TRACE"),
+            "keys": "wait_for_server_s = 5\nstatic_servers = ['192.0.2.9:80']",
+        },
+    ],
+)
+def test_file_that_is_right_gets_no_warning(warnings, case):
+    assert warnings(**case) == []
+
+
+@pytest.mark.parametrize(
+    ("case", "words"),
+    [
+        ({"BACKEND": OLD}, ["weight 100", "old1 has 1", "`weight = 1`"]),
+        ({"BACKEND": "cookie S insert"}, [":13:", "cookie {{ server.node }}"]),
+        ({"BACKEND": "cookie S insert", "OPTIONS": "cookie s1"}, [":13:", "same value"]),
+        ({"BACKEND": "retry-on all-retryable-errors"}, [":8:", "frontend www", "disable-l7-retry"]),
+        ({"GLOBAL": "description ours"}, [":2:", "show-desc"]),
+        ({"GLOBAL": "log /nowhere/log local0"}, [":2:", "proxy.syslog_socket"]),
+        ({"FRONTEND": '{% include "rosterd:json-log" %}\noption httplog'}, ["option httplog"]),
+        ({"OPTIONS": "backup"}, ["reload", "`backup`"]),
+        ({"BACKEND": "acl own src {{ services.web.servers | join(' ', 'address') }}"}, [":13:", "reloads", "`acl`"]),
+        ({"keys": 'sticky = "cookie"'}, ["ignores services.sticky"]),
+    ],
+)
+def test_finding_is_a_warning_with_its_place(warnings, case, words):
+    found = warnings(**case)
+    assert any(all(word in line for word in words) for line in found), found
+
+
+def test_sticky_is_not_ignored_by_a_file_with_its_own_cookie(warnings):
+    found = warnings(BACKEND="cookie S insert", OPTIONS="cookie {{ server.node }}", keys='sticky = "cookie"')
+    assert [line for line in found if "reload" not in line] == []
+
+
+def test_each_cause_of_reloads_is_named_with_what_they_cut(warnings):
+    found = warnings(GLOBAL="hard-stop-after 30s", BACKEND="balance source", OPTIONS="tcp-ut 5s non-stick")
+    for line, word in zip(found, ["hash-type consistent", "tcp-ut", "non-stick", "hard-stop-after 30s"], strict=True):
+        assert word in line
+
+
+@pytest.mark.parametrize(("options", "code"), [("", 0), ("weight 5", 4), ("nonsense", 6)])
+def test_each_line_that_prevents_a_start_is_named_also_beside_an_error(warnings, options, code):
+    lines = (
+        "uid  20000",
+        "gid\t20000",
+        "stats socket /nowhere/a.sock",
+        "stats socket /tmp/a.sock uid 20000",
+        "pidfile /a",
+    )
+    found = warnings(GLOBAL="\n".join(lines), FRONTEND="bind 192.0.2.77:8080", OPTIONS=options, code=code)
+    assert [int(line.split(":")[1]) for line in found] == [2, 3, 4, 5, 6, 14]
+
+
+@pytest.mark.parametrize("mode", ["http", "tcp"])
+def test_shipped_template_refuses_a_service_that_no_client_can_reach(warnings, mode):
+    assert warnings(template=extending(), keys=f'[[services]]\nname = "b"\nmode = "{mode}"', code=3) == []
