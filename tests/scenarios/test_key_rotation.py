@@ -17,7 +17,8 @@ import pytest
 
 from rosterd.errors import KeysError
 from rosterd.serf.keys import Keyring, KeyTable, key_rotation
-from testbed.balancer import until
+from rosterd.serf.missing_search import FILE
+from testbed.balancer import Balancer, until
 from testbed.loopback import free_address
 from testbed.serf_agent import SerfAgent
 
@@ -157,6 +158,48 @@ def test_member_that_hangs_until_serf_declares_it_failed_stops_the_rotation(agen
     done = rosterd(first, "rotate", keyring, "--without=web2")
     assert (done.returncode, "web2 is away and has the old key" in done.stdout) == (0, True), done
     hung.resume()
+
+
+def test_machine_that_only_the_status_remembers_stops_the_rotation(tmp_path: Path) -> None:
+    """Serf forgets a failed member after an hour, or as here with a restart of the agent."""
+    keyring, stored = tmp_path / "keyring", tmp_path / FILE
+    keyring.write_text(json.dumps([OLD]), encoding="ascii")
+    with Balancer(tmp_path, agent_settings={"keyring_file": str(keyring)}) as balancer:
+
+        def rotate(*options: str) -> subprocess.CompletedProcess[str]:
+            return balancer.daemon.command("keys", "rotate", f"--keyring={keyring}", *options)
+
+        balancer.start()
+        join = (balancer.agent.gossip,)
+        with SerfAgent(free_address(), tmp_path / "web", tags={"node": "web1"}, join=join, encrypt_key=OLD) as web:
+            until(lambda: alive_in(balancer.agent) == 2, "two members")
+            web.kill()
+            until(stored.exists, "the machine to be missing")
+            balancer.daemon.end()
+            balancer.agent.kill()
+            balancer.agent.start()
+            record = json.loads(stored.read_text(encoding="utf-8"))
+            record["machines"][0]["since"] -= 7200
+            stored.write_text(json.dumps(record), encoding="utf-8")
+            balancer.daemon.start()
+            until(lambda: balancer.daemon.status()["missing_nodes"], "the status to name the machine")
+            for refused in rotate(), rotate("--dry-run"), rotate("--without=web2"):
+                assert (refused.returncode, "--without web1" in refused.stderr) == (13, True), refused
+            assert Keyring(keyring).read() == (OLD,)
+
+            balancer.daemon.end()
+            web.start()
+            until(lambda: alive_in(balancer.agent) == 2, "the machine to return")
+            assert rotate("--dry-run").returncode == 0, "the stopped daemon's file still names the machine"
+            web.kill()
+        balancer.agent.kill()
+        balancer.agent.start()
+        done = rotate("--without=web1")
+        assert (done.returncode, "web1 is away and has the old key" in done.stdout) == (0, True), done
+
+        stored.write_text("{", encoding="utf-8")
+        refused = rotate()
+        assert (refused.returncode, str(stored) in refused.stderr) == (13, True), refused
 
 
 async def test_member_that_cannot_keep_the_key_is_named(agents: list[SerfAgent]) -> None:

@@ -13,9 +13,12 @@ from typing import Any
 
 import click
 
+from rosterd.errors import KeysError
+from rosterd.members.missing import Machine
 from rosterd.paths import KEYRING
 from rosterd.serf.keys import Keyring, KeyRotation, KeyTable, digest_of, key_rotation, pending_key
-from rosterd.settings import load
+from rosterd.serf.missing_search import machines_file
+from rosterd.settings import Settings, load
 
 Show = Callable[[Any], None]
 
@@ -55,7 +58,8 @@ async def _rotate(settings_file: Path | None, keyring: Keyring, within_s: float,
 
 
 async def _table(settings_file: Path | None, within_s: float) -> KeyTable:
-    async with _members(settings_file, within_s) as members:
+    serf = load(settings_file).serf
+    async with key_rotation(serf.host_port, serf.plain_auth_key, within_s) as members:
         return await members.table()
 
 
@@ -67,10 +71,23 @@ async def _table_before_rotation(settings_file: Path | None, within_s: float, wi
 
 
 def _members(
-    settings_file: Path | None, within_s: float, without: Collection[str] = ()
+    settings_file: Path | None, within_s: float, without: Collection[str]
 ) -> AbstractAsyncContextManager[KeyRotation]:
-    serf = load(settings_file).serf
-    return key_rotation(serf.host_port, serf.plain_auth_key, within_s, without)
+    settings = load(settings_file)
+    return key_rotation(settings.serf.host_port, settings.serf.plain_auth_key, within_s, without, _missing(settings))
+
+
+def _missing(settings: Settings) -> list[Machine]:
+    """Return the missing machines from the daemon's file, so that they count while the daemon is stopped too."""
+    if not settings.policy.stable_addresses:  # the daemon then keeps no such file up to date
+        return []
+    file = machines_file(settings.proxy.state_dir)
+    try:
+        return file.read() or []
+    except PermissionError:
+        raise KeysError(f"{file.path}, which lists the missing machines, may not be read: run this as root") from None
+    except (OSError, ValueError) as error:
+        raise KeysError(f"cannot tell which machines are missing: {file.path}: {error}") from error
 
 
 def _print_away(table: KeyTable, verb: str) -> None:

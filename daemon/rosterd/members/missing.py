@@ -63,6 +63,12 @@ class Machine:
     is_given_up: bool = False
     refused_since: float | None = None
 
+    def is_shown(self, now: float) -> bool:
+        """Return whether the status names the machine."""
+        if self.is_replaced or self.is_given_up:
+            return False
+        return self.refused_since is not None or SHOWN_AFTER_S <= now - self.since < SHOWN_S
+
 
 class _Attempts(NamedTuple):
     result: Dialled
@@ -158,15 +164,12 @@ class MissingMachines:
         found: dict[str, MissingNode] = {}
         # A Docker host with a balancer has two agents of one name.
         for machine in sorted(self.machines.values(), key=lambda each: each.refused_since is not None):
-            if machine.is_replaced or machine.is_given_up:
+            if not machine.is_shown(now):
                 continue
-            age_s = now - machine.since
             if machine.refused_since is not None:
                 is_warning = now < machine.refused_since + SHOWN_S
-            elif SHOWN_AFTER_S <= age_s < SHOWN_S:
-                is_warning = age_s < warning_s
             else:
-                continue
+                is_warning = now - machine.since < warning_s
             found[machine.node] = MissingNode(
                 node=machine.node,
                 address=machine.endpoint[0],
@@ -175,6 +178,12 @@ class MissingMachines:
                 is_warning=is_warning,
             )
         return tuple(found[node] for node in sorted(found))
+
+
+def still_missing(stored: Iterable[Machine], records: Iterable[MemberRecord], now: float) -> list[Machine]:
+    """Return the stored machines that the status names, without those that are alive among these members."""
+    alive = _Members(record for record in records if record.status == b"alive")
+    return [machine for machine in stored if machine.is_shown(now) and not alive.has(machine)]
 
 
 class _Members:

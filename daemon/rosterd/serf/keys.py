@@ -7,7 +7,8 @@
   it; an interrupted rotation restarts at the first step with the same key.
 - Only keys that existed at the start are removed.
 - Serf counts only alive members, so a command succeeds once a hung member is declared failed. The member list is
-  therefore read after each command, and a failed node stops the rotation.
+  therefore read after each command, and a failed node stops the rotation. So does a machine that Serf has
+  forgotten, and that the status names as missing.
 - A node that has left, or that the operator excludes, keeps the old key and cannot rejoin by itself; it is reported.
 - Serf reports how many members responded, not which. A query that every agent acknowledges finds the others.
 """
@@ -19,6 +20,7 @@ import base64
 import hashlib
 import os
 import secrets
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass
@@ -27,6 +29,7 @@ from typing import Final
 
 from rosterd.errors import KeysError, SerfUnreachable
 from rosterd.escaping import escaped
+from rosterd.members.missing import Machine, still_missing
 from rosterd.serf.node_names import Node, nodes_of
 from rosterd.serf.rpc import record_of, serf_errors
 from rosterd.system.files import decoded, parse_json, read_regular, replace_file
@@ -147,11 +150,15 @@ Command = Callable[[str], Awaitable[KeyReport]]
 
 @asynccontextmanager
 async def key_rotation(
-    address: tuple[str, int], auth_key: str | None, within_s: float, without: Collection[str] = ()
+    address: tuple[str, int],
+    auth_key: str | None,
+    within_s: float,
+    without: Collection[str] = (),
+    missing: Collection[Machine] = (),
 ) -> AsyncIterator[KeyRotation]:
     """Connect to the agent whose RPC is at `address`; its members have `within_s` seconds for each step.
 
-    `without` names failed nodes that a rotation may cut off.
+    `without` names failed nodes that a rotation may cut off. `missing` are the machines that the daemon remembers.
 
     Raises:
         SerfUnreachable, SerfAuthRefused, SerfRefused, SerfOutOfStep: the local agent fails, also within the context.
@@ -163,13 +170,14 @@ async def key_rotation(
             except AgentUnreachable as error:
                 where = f"{address[0]} port {address[1]}"
                 raise SerfUnreachable(f"{where}: {error}; is the agent up, and is serf.rpc_address right?") from error
-            yield KeyRotation(agent, within_s, without)
+            yield KeyRotation(agent, within_s, without, missing)
 
 
 class KeyRotation:
     """Sends key commands to all members through one agent."""
 
-    def __init__(self, agent: Agent, within_s: float, without: Collection[str]) -> None:
+    def __init__(self, agent: Agent, within_s: float, without: Collection[str], missing: Collection[Machine]) -> None:
+        self._missing = missing
         self._without = without
         self._agent = agent
         self._within_s = within_s
@@ -268,7 +276,12 @@ class KeyRotation:
         return [*silent.values(), *failed(nodes, self._without)]
 
     async def _nodes(self) -> tuple[Node, ...]:
-        return nodes_of(map(record_of, await self._agent.members()))
+        """Return Serf's members, and as failed ones the missing machines that it has forgotten."""
+        records = [record_of(member) for member in await self._agent.members()]
+        nodes = nodes_of(records)
+        listed = {node.name for node in nodes}
+        forgotten = [each for each in still_missing(self._missing, records, time.time()) if each.member not in listed]
+        return (*nodes, *(Node(each.member, escaped(each.node), "failed", state="") for each in forgotten))
 
 
 def pending_key(saved: str | None, keys: Mapping[str, int]) -> str | None:

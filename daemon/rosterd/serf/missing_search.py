@@ -57,7 +57,7 @@ class MissingSearch:
         self._warning_s = warning_s
         self._latest = latest
         self._show = show
-        self._file = StoredJson(state_dir / FILE, _machines_in)
+        self._file = machines_file(state_dir)
         self._missing = MissingMachines()
         self._dialling: set[Endpoint] = set()
         self._stored: list[Machine] = []
@@ -146,6 +146,10 @@ class MissingSearch:
             self._file_error = str(error)
             effect = "a restart of rosterd forgets the missing nodes"
             log.warning("missing_node.unsaved", file=str(self._file.path), error=str(error), effect=effect)
+
+
+def machines_file(state_dir: Path) -> StoredJson[list[Machine]]:
+    return StoredJson(state_dir / FILE, _machines_in)
 
 
 def _row_of(machine: Machine) -> dict[str, object]:
