@@ -2,17 +2,25 @@
 
 import http.client
 import os
+import shutil
 import socket
+import ssl
+import subprocess
 import threading
 import time
 from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
 
 from testbed.balancer import Balancer, replace
+from tests.support.certificate import Certificate
 from tests.support.hanging import ENVIRON, hanging
 
 OLD, NEW, THIRD = "127.0.0.201", "127.0.0.202", "127.0.0.203"
+TLS_PORT = 18443
 TEMPLATE = """\
 {%% extends "rosterd:shipped" %%}
 {%% block global %%}
@@ -20,6 +28,7 @@ TEMPLATE = """\
 {%% endblock %%}
 {%% block frontend %%}
     http-request deny if { src -f %s }
+%s
 {%% endblock %%}
 """
 
@@ -33,8 +42,12 @@ class Site(Balancer):
         self.list.write_text(f"{OLD}\n")
         self.set_template()
 
-    def set_template(self, in_global=""):
-        self.edit_template(TEMPLATE % (in_global, self.list))
+    def set_template(self, in_global="", in_frontend=""):
+        self.edit_template(TEMPLATE % (in_global, self.list, in_frontend))
+
+    def append(self, address):
+        with self.list.open("a") as file:
+            file.write(f"{address}\n")
 
     def serve(self):
         self.start()
@@ -42,11 +55,24 @@ class Site(Balancer):
         assert self.daemon.command("reload", "--if-changed").returncode == 0
         assert self.daemon.status()["reloads"] == 0
 
-    def blocks(self, source):
+    def blocks(self, source, path="/"):
         connection = http.client.HTTPConnection(self.address, self.haproxy.port, 5, (source, 0))
         try:
-            connection.request("GET", "/")
+            connection.request("GET", path)
             return connection.getresponse().status == 403
+        finally:
+            connection.close()
+
+    def serves_tls(self, context):
+        connection = http.client.HTTPSConnection(self.address, TLS_PORT, timeout=5, context=context)
+        connection.sock = context.wrap_socket(socket.socket(), server_hostname="site")
+        try:
+            connection.sock.settimeout(5)
+            connection.sock.connect((self.address, TLS_PORT))
+            connection.request("GET", "/")
+            return connection.getresponse().status == 200
+        except (ssl.SSLError, ConnectionResetError, BrokenPipeError):
+            return False
         finally:
             connection.close()
 
@@ -237,6 +263,136 @@ def test_no_reload_finds_half_of_a_list_that_is_rewritten_in_place(site):
             assert site.daemon.command("reload").returncode == 0
             assert site.blocks(OLD)
         site.until(lambda: len(list(site.directory.glob("*.copies/*blocked.lst"))) <= 3, "old copies to be removed")
+
+
+def test_list_that_grows_after_its_reload_is_repaired_once_a_minute(site):
+    site.serve()
+    with site.traffic():
+        site.list.write_text(f"{NEW}\n")
+        site.wait_blocked(NEW)
+        site.append(OLD)
+        site.wait_blocked(OLD)
+        site.append(THIRD)
+        site.changed_file("minute")
+        assert not site.blocks(THIRD)
+
+
+@contextmanager
+def mounted_alone(site):
+    source = site.directory / "on-the-host.lst"
+    shutil.copy(site.list, source)
+    subprocess.run(["mount", "--bind", source, site.list], check=True)
+    try:
+        site.serve()
+        yield source
+    finally:
+        subprocess.run(["umount", "--lazy", site.list], check=True)
+
+
+@contextmanager
+def in_replaced_folder(site):
+    site.serve()
+    shutil.rmtree(site.lists)
+    site.lists.mkdir()
+    site.list.write_text("not-an-address\n")  # the status shows when this is read, and it starts no minute
+    site.changed_file("not-an-address", rejected=True)
+    replace(site.list, f"{OLD}\n")
+    site.wait_no_changed_file()
+    yield site.list
+
+
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a file")
+
+
+@pytest.mark.parametrize("place", [pytest.param(mounted_alone, marks=needs_root), in_replaced_folder])
+def test_writer_that_keeps_the_list_open_is_awaited(site, place):
+    with place(site) as path, site.traffic():
+        with path.open("w") as file:
+            file.write(f"{NEW}\n")
+            file.flush()
+            site.changed_file("writer")
+            assert site.daemon.command("reload", "--timeout", "3").returncode == 1
+            assert site.blocks(OLD)
+            file.write(f"{OLD}\n")
+        site.wait_blocked(NEW)
+        assert site.blocks(OLD)
+
+
+def test_add_acl_works_after_appends_and_with_a_copy(site):
+    def ban(source):
+        assert not site.blocks(source, "/trap")
+        assert site.blocks(source)
+
+    def is_read():
+        return site.list.read_text() in [copy.read_text() for copy in site.directory.glob("*.copies/*blocked.lst")]
+
+    site.set_template(in_frontend=f"    http-request add-acl({site.list}) %[src] if {{ path /trap }}")
+    site.serve()
+    for address in "10.0.0.1", "10.0.0.2", NEW:
+        site.append(address)
+        site.until(is_read, "the daemon to read the list")
+    site.wait_blocked(NEW)
+    ban(THIRD)
+    assert THIRD in site.haproxy.ask(f"show acl {site.list}")
+
+    site.append("not-an-address")
+    site.wait_copy_in_use()
+    site.kill_haproxy()
+    site.start_haproxy()
+    ban(THIRD)
+
+
+def revocation_list(issuer, *, revokes_itself):
+    certificate = x509.load_pem_x509_certificate(issuer.certificate.read_bytes())
+    yesterday = datetime.now(UTC) - timedelta(days=1)
+    builder = x509.CertificateRevocationListBuilder().issuer_name(certificate.subject)
+    builder = builder.last_update(yesterday).next_update(yesterday + timedelta(days=3))
+    if revokes_itself:
+        entry = x509.RevokedCertificateBuilder().serial_number(certificate.serial_number).revocation_date(yesterday)
+        builder = builder.add_revoked_certificate(entry.build())
+    key = serialization.load_pem_private_key(issuer.key.read_bytes(), None)
+    return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode()
+
+
+def test_revocation_list_in_a_crt_list_is_followed(site):
+    server, client = (Certificate.make(site.lists, name, site.address) for name in ("site", "client"))
+    bundle, crt_list, revoked = site.directory / "site.pem", site.directory / "crt.lst", site.lists / "revoked.pem"
+    bundle.write_text(server.bundle)
+    revoked.write_text(revocation_list(client, revokes_itself=False))
+    crt_list.write_text(f"{bundle} [ca-file client.crt verify required crl-file revoked.pem] site\n")
+    site.set_template(f"    ca-base {site.lists}", f"    bind {site.address}:{TLS_PORT} ssl crt-list {crt_list}")
+    site.serve()
+    context = server.client_context()
+    context.load_cert_chain(client.certificate, client.key)
+    assert site.serves_tls(context)
+
+    with revoked.open("w") as file:
+        site.changed_file("writer")
+        assert site.daemon.command("reload", "--timeout", "3").returncode == 1
+        file.write(revocation_list(client, revokes_itself=True))
+    site.until(lambda: not site.serves_tls(context), "the client to be refused")
+
+
+@pytest.mark.parametrize(("in_global", "key_name"), [("", "site.crt.key"), ("    ssl-load-extra-del-ext", "site.key")])
+def test_certificate_with_a_separate_key_has_a_last_good_copy(site, tmp_path, in_global, key_name):
+    old, new = (Certificate.make(folder, "site", site.address) for folder in (site.directory, tmp_path))
+    certificate, key = site.lists / "site.crt", site.lists / key_name
+    shutil.copy(old.certificate, certificate)
+    shutil.copy(old.key, key)
+    site.set_template(in_global, f"    bind {site.address}:{TLS_PORT} ssl crt {certificate}")
+    site.serve()
+    site.haproxy.config.chmod(0o644)
+
+    shutil.copy(new.key, key)
+    site.wait_copy_in_use()
+    site.kill_haproxy()
+    site.start_haproxy()
+    site.until(lambda: site.serves_tls(old.client_context()), "the last good certificate")
+
+    shutil.copy(new.certificate, certificate)
+    site.until(lambda: site.serves_tls(new.client_context()), "the new certificate")
+    site.wait_no_changed_file()
+    assert {copy.stat().st_mode & 0o777 for copy in site.directory.glob("*.copies/*.key")} == {0o640}
 
 
 def test_edit_is_tried_again_when_its_file_appears(site):

@@ -2,6 +2,8 @@
 
 Such a reload changes no line of the configuration, so it is no part of a plan. It comes after a pass that has nothing
 else to send, and while it waits, all other changes go on. Any other reload loads the files too.
+
+Files cause one reload a minute. If that may have found half of a file, one more follows within the minute: the repair.
 """
 
 from __future__ import annotations
@@ -60,11 +62,12 @@ class FileReloads:
         self._clock = clock
         self._watch = FileWatch(tracker, clock)
         self._debounce = Debounce(PACE)
+        self._repair = Debounce(PACE)
         self._request: _Request | None = None
         self._serving = 0
         """The number of the last request that the reload in progress answers; 0 if it is an automatic one."""
         self._began_at = 0.0
-        self._check_at = self._retry_at = self._repaired_at = -math.inf
+        self._check_at = self._retry_at = -math.inf
         self._without_config_at = -math.inf if updater.has_file else time.time()
         """A Unix time at which HAProxy had no file to start from. No worker is older than that."""
         self._obstacle = ""
@@ -79,6 +82,8 @@ class FileReloads:
             tracker = self._tracker
             if name in tracker.loadable:
                 self._debounce.request(self._clock())
+                if name in tracker.grown:
+                    self._repair.request(self._clock())
             is_awaited = name in tracker.awaited and tracker.versions[name].changed_at >= tracker.awaited_since
             if is_awaited and self._edits.rollout.error:
                 self._edits.read_anyway()  # the edit was rejected for this file
@@ -99,9 +104,13 @@ class FileReloads:
     @property
     def due_at(self) -> float | None:
         """When a pass is needed for a reload or a check that waits."""
-        times = (self._debounce.due_at, self._retry_at, self._check_at if self._tracker.needs_check else None)
+        times = (self._reload_at, self._retry_at, self._check_at if self._tracker.needs_check else None)
         now = self._clock()
         return min((at for at in times if at is not None and at > now), default=None)
+
+    @property
+    def _reload_at(self) -> float | None:
+        return min((at for at in (self._debounce.due_at, self._repair.due_at) if at is not None), default=None)
 
     async def next_reload(self, running: Running | None, *, is_idle: bool) -> Reload | None:
         """Return the reload to make now, if any; the caller then calls `finish`.
@@ -120,7 +129,7 @@ class FileReloads:
             self._obstacle = "another change is being applied"
         elif request is not None:
             plan = await self._requested_reload(request, running)
-        elif tracker.is_watching and self._debounce.is_due(self._clock()):
+        elif tracker.is_watching and self._reload_at is not None and self._reload_at <= self._clock():
             plan = await self._automatic_reload()
         if plan is not None:
             self._began_at = self._clock()
@@ -139,24 +148,32 @@ class FileReloads:
         elif last.error and not tracker.loadable:  # no worker has started, so the corrected file need not wait
             self._pause_checks(self._clock() - self._began_at)
         else:
-            self._debounce.fired(self._clock())
+            now, was_repair = self._clock(), not self._debounce.is_due(self._began_at)
+            self._debounce.fired(now)
+            if was_repair:
+                self._repair.fired(now)
+            else:
+                self._repair.cancel()
 
     def _is_check_due(self) -> bool:
         """A reload that is about to begin checks the files itself, and would have to wait for another check."""
-        now, reload_at = self._clock(), self._debounce.due_at
+        now, reload_at = self._clock(), self._reload_at
         is_reload_near = reload_at is not None and now < reload_at <= now + PACE.debounce_s
         return now >= self._check_at and not is_reload_near
 
     def _schedule(self) -> None:
-        """Keep the debounce in step with the files. Half of a list is repaired at once, but not again and again."""
-        loadable, now = self._tracker.loadable, self._clock()
+        """Keep the times of the next reload and of the repair in step with the files."""
+        tracker, loadable, now = self._tracker, self._tracker.loadable, self._clock()
         if not loadable:
             self._debounce.cancel()
-        elif self._tracker.torn.intersection(loadable) and now >= self._repaired_at + PACE.min_interval_s:
-            self._repaired_at = now
-            self._debounce.request_now(now)
         elif self._debounce.due_at is None:
             self._debounce.request(now)
+        if tracker.torn.intersection(loadable):
+            self._repair.request(now - PACE.debounce_s)  # a file that is rewritten may never be quiet
+        elif not tracker.grown.intersection(loadable):
+            self._repair.cancel()
+        elif self._repair.due_at is None:
+            self._repair.request(now)
 
     async def _observe(self, running: Running | None) -> None:
         tracker, rollout = self._tracker, self._edits.rollout
@@ -238,7 +255,7 @@ class FileReloads:
         tracker, unfinished = self._tracker, self._watch.unfinished
         if not tracker.is_watching:
             return ()
-        changed, errors, due_at = tracker.changed, tracker.errors, self._debounce.due_at
+        changed, errors, due_at = tracker.changed, tracker.errors, self._reload_at
         found = []
         for name in tracker.references:
             if name in errors:

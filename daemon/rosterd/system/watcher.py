@@ -1,7 +1,8 @@
 """Reports changes of files to the event loop.
 
 Watchdog reports events from its own thread. It watches directories, because editors and `os.replace` put a new inode in
-place of a file. It can miss a change, so its users poll too.
+place of a file. A file that is mounted alone is watched itself, since its events go to the directory that it came from.
+The watcher can miss a change, so its users poll too.
 """
 
 from __future__ import annotations
@@ -12,15 +13,16 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Protocol
+from typing import Any, NamedTuple, Protocol
 
 import structlog
 from watchdog.events import FileSystemEvent, FileSystemEventHandler
 from watchdog.observers import Observer
-from watchdog.observers.api import BaseObserver, ObservedWatch
+from watchdog.observers.api import BaseObserver, EventEmitter, EventQueue, ObservedWatch
 from watchdog.version import VERSION_MAJOR
 
 from rosterd.system.file_reader import FilesHang, read_within
+from rosterd.system.files import Stamp, stamp_of
 from rosterd.system.settling import FileChange
 
 log = structlog.get_logger(__name__)
@@ -71,6 +73,13 @@ class _Handler(FileSystemEventHandler):
             self._report(name, change)
 
 
+class _Watch(NamedTuple):
+    """A watch stays with the inode that its path had when it began."""
+
+    scheduled: ObservedWatch
+    inode: Stamp
+
+
 class Watcher:
     """Watches files; each edit may change which files these are."""
 
@@ -79,8 +88,13 @@ class Watcher:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._observer: BaseObserver | None = None
         self._handler: _Handler | None = None
-        self._watches: dict[Path, ObservedWatch] = {}
+        self._watches: dict[Path, _Watch] = {}
         self._refused: frozenset[Path] = frozenset()
+
+    @property
+    def is_complete(self) -> bool:
+        """False while a directory cannot be watched; `follow` tries it again."""
+        return not self._refused
 
     @contextmanager
     def watching(self, wake: Wake) -> Iterator[None]:
@@ -90,7 +104,7 @@ class Watcher:
         """
         loop = self._loop = asyncio.get_running_loop()
         self._handler = _Handler(lambda path, change: loop.call_soon_threadsafe(wake, path, change))
-        self._observer = Observer()
+        self._observer = _new_observer()
         self._observer.start()
         try:
             yield
@@ -116,18 +130,57 @@ class Watcher:
             return
         names = {path: file for file in self._files for path in _paths_of(file)}
         handler.names = names
-        wanted = {path.parent for path in names} | {path for path in names if path.is_dir()}
-        for directory in self._watches.keys() - wanted:
-            observer.unschedule(self._watches.pop(directory))
+        wanted = {path.parent for path in names} | {path for path in names if path.is_dir() or _is_mounted(path)}
+        # A watch ends when its directory is removed, and a new directory may get the same inode number.
+        running = {emitter.watch for emitter in observer.emitters if emitter.should_keep_running()}
+        for path, watch in list(self._watches.items()):
+            if path not in wanted or watch.inode != _inode_of(path) or watch.scheduled not in running:
+                observer.unschedule(self._watches.pop(path).scheduled)
         refused = set()
         for directory in sorted(wanted - self._watches.keys()):
             try:
-                self._watches[directory] = observer.schedule(handler, str(directory))
+                inode = _inode_of(directory)
+                self._watches[directory] = _Watch(observer.schedule(handler, str(directory)), inode)
             except OSError as error:
                 refused.add(directory)
                 if directory not in self._refused:
                     loop.call_soon_threadsafe(_log_refused, directory, str(error))
         self._refused = frozenset(refused)
+
+
+def _new_observer() -> BaseObserver:
+    """Return an observer that watches a file itself. Watchdog 7.1 takes its directory, and has no option for that."""
+    observer = Observer()
+    emitter_class = observer._emitter_class  # noqa: SLF001
+
+    def new_emitter(queue: EventQueue, watch: ObservedWatch, **options: Any) -> EventEmitter:  # noqa: ANN401
+        if getattr(watch, "is_file", False):
+            watch.path = watch.raw_path
+        return emitter_class(queue, watch, **options)
+
+    observer._emitter_class = new_emitter  # type: ignore[assignment]  # noqa: SLF001
+    return observer
+
+
+def _inode_of(path: Path) -> Stamp:
+    return stamp_of(path)[:2]
+
+
+def _is_mounted(path: Path) -> bool:
+    """Return whether a file is a mount point. `os.path.ismount` misses one from the same file system."""
+    try:
+        return _mount_of(path) != _mount_of(path.parent)
+    except OSError:
+        return False
+
+
+def _mount_of(path: Path) -> list[str]:
+    descriptor = os.open(path, os.O_PATH | os.O_NOFOLLOW)
+    try:
+        facts = Path(f"/proc/self/fdinfo/{descriptor}").read_text(encoding="ascii")
+    finally:
+        os.close(descriptor)
+    return [line for line in facts.splitlines() if line.startswith("mnt_id:")]
 
 
 def _stop(observer: BaseObserver) -> None:

@@ -14,6 +14,7 @@ from structlog.testing import capture_logs
 
 from rosterd.system.settling import FileChange
 from rosterd.system.watcher import Watcher
+from tests.support.waiting import until
 
 WITHIN_S = 60.0
 
@@ -85,6 +86,27 @@ async def test_file_behind_a_link_is_reported_with_the_path_of_the_link(reports:
         last.write_text("the end", encoding="utf-8")
         await reports.until(last, FileChange.CLOSED)
         assert set(reports.found) == {last}
+
+
+@pytest.mark.parametrize("is_removed", [True, False])
+async def test_directory_that_was_replaced_is_watched_again(reports, tmp_path, is_removed):
+    folder = tmp_path / "lists"
+    folder.mkdir()
+    file = folder / "file"
+
+    def is_reported() -> bool:
+        reports.watcher.follow([file])
+        file.write_text("one", encoding="utf-8")
+        return FileChange.CLOSED in reports.found[file]
+
+    with reports.watching():
+        reports.watcher.follow([file])
+        if is_removed:
+            folder.rmdir()
+        else:
+            folder.rename(tmp_path / "old")
+        folder.mkdir()
+        await until(is_reported)
 
 
 async def test_directory_that_cannot_be_watched_is_logged_once(reports: Reports, tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from itertools import pairwise
 from pathlib import Path
@@ -30,11 +30,13 @@ _DIRECTIVES: Final = ("lua-load", "lua-load-per-thread", "lua-prepend-path", "ss
 _REPLIES: Final = ("http-request", "http-response", "http-error")
 """Lines that may have a response with `file` or `errorfile`."""
 
-_CONTEXT: Final = ("default-path", "ca-base", "crt-base", "setenv", "presetenv")
+_CONTEXT: Final = ("default-path", "ca-base", "crt-base", "setenv", "presetenv", "ssl-load-extra-del-ext")
 """Lines that change the meaning of later names."""
 
 _KEYWORDS: Final = frozenset({*_OPTIONS, *_DIRECTIVES, *_CONTEXT, "file", "errorfile", "config"})
 _IN_CONVERTER: Final = re.compile(r"""(?:,map(?:_[a-z_]+)?\(|,jwt_verify\([^,]*,)(?:"([^"]+)"|'([^']+)'|([^,)]+))""")
+_LIST_ACTION: Final = re.compile(r"""(?:add-acl|del-acl|set-map|del-map)\(["']?([^)"']+)""")
+"""An action that changes a loaded list. It reads no file, but finds the list by the name under which it was loaded."""
 
 _COPIES_HEADING: Final = (
     "\n# HAProxy reads these copies in place of files that it rejects, or that are being written.\n"
@@ -71,6 +73,16 @@ class Reference:
     path: Path
     base: Path
     kind: Kind = Kind.PLAIN
+    ca_base: Path = Path()
+    """The `base` of the CA files and revocation lists in a certificate list."""
+    drops_extension: bool = False
+    """Whether the key of `site.crt` is `site.key`, and not `site.crt.key`."""
+
+    def companion(self, certificate: Path, suffix: str) -> Path:
+        """Return where HAProxy looks for the file with this suffix, for the certificate or a copy of it."""
+        if self.drops_extension and certificate.suffix == ".crt":
+            return certificate.with_suffix(suffix)
+        return Path(f"{certificate}{suffix}")
 
 
 def references_in(text: str, config_file: Path, directory: Path, environ: Mapping[str, str]) -> dict[str, Reference]:
@@ -78,7 +90,7 @@ def references_in(text: str, config_file: Path, directory: Path, environ: Mappin
     found: dict[str, Reference] = {}
     variables = dict(environ)
     bases: dict[str, str] = {}
-    origin = directory
+    origin, drops_extension = directory, False
     for line in filter(_may_refer, text.split("\n")):
         _, words = split_words(line)
         match words:
@@ -86,6 +98,8 @@ def references_in(text: str, config_file: Path, directory: Path, environ: Mappin
                 variables[variable] = value
             case ["presetenv", variable, value]:
                 variables.setdefault(variable, value)
+            case ["ssl-load-extra-del-ext"]:
+                drops_extension = True
             case [("ca-base" | "crt-base") as directive, base]:
                 bases[directive] = Template(base).safe_substitute(variables)
             case ["default-path", "origin", base]:
@@ -97,8 +111,20 @@ def references_in(text: str, config_file: Path, directory: Path, environ: Mappin
             if name in found or not file or file.startswith(("@", "virt@")) or "\0" in file:
                 continue
             folder = origin / bases.get(_BASES.get(keyword, ""), "")
-            found[name] = Reference(name, folder / file, folder, _KINDS.get(keyword, Kind.PLAIN))
+            kind, ca_base = _KINDS.get(keyword, Kind.PLAIN), origin / bases.get("ca-base", "")
+            found[name] = Reference(name, folder / file, folder, kind, ca_base, drops_extension)
     return found
+
+
+def in_certificate_list(text: str, reference: Reference) -> Iterator[Reference]:
+    """Yield the files in the text of a `crt-list`, with lines like `site.pem [crl-file revoked.pem] example.com`."""
+    for line in text.splitlines():
+        words = line.partition("#")[0].replace("[", " ").replace("]", " ").split()
+        if words and not words[0].startswith("@"):
+            yield replace(reference, name=words[0], path=reference.base / words[0], kind=Kind.CERTIFICATE)
+        for keyword, name in pairwise(words):
+            if keyword in _CA_OPTIONS and not name.startswith("@"):
+                yield Reference(name, reference.ca_base / name, reference.ca_base)
 
 
 def _may_refer(line: str) -> bool:
@@ -134,7 +160,10 @@ def with_copies(text: str, copies: Mapping[str, str]) -> str:
     whole_name = re.compile(rf"""(?<=[\s(,"'])(?:{names})(?![^\s),"'])""")
     lines = text.split("\n")
     for number, line in enumerate(lines):
-        if whole_name.search(line) and any(name in copies for _, name in _names_in(split_words(line)[1])):
+        if not whole_name.search(line):
+            continue
+        read = [name for _, name in _names_in(split_words(line)[1])]
+        if not copies.keys().isdisjoint(read + _LIST_ACTION.findall(line)):
             lines[number] = whole_name.sub(lambda found: copies[found[0]], line)
     listed = "".join(f"#copy {copy} {name}\n" for name, copy in sorted(copies.items()))
     return "\n".join(lines) + _COPIES_HEADING + listed

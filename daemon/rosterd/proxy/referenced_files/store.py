@@ -6,13 +6,15 @@ A copy is named by its content, so it never changes under HAProxy. The methods b
 from __future__ import annotations
 
 import re
+import stat
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from hashlib import blake2b
 from pathlib import Path
 from typing import Any, Final
 
+from rosterd.proxy.referenced_files.references import Reference
 from rosterd.system.files import Rights, flush, rights_of, write_beside
 from rosterd.system.stored_json import StoredJson
 
@@ -44,21 +46,31 @@ class Store:
         readable = re.sub(r"[^A-Za-z0-9._-]", "_", Path(name).name)[-100:]
         return self._folder / f"{name_digest}-{digest}-{readable}"
 
-    def keep(self, name: str, digest: str, content: bytes) -> None:
-        """Write a copy that those may read who may read the configuration file. Raises OSError."""
-        path = self.copy_path(name, digest)
+    def keep(self, reference: Reference, digest: str, contents: Mapping[Path, bytes]) -> None:
+        """Copy a file, and those beside it that HAProxy finds by their suffixes. Raises OSError."""
+        path = self.copy_path(reference.name, digest)
         if path.exists():
             return
         if not self._folder.is_dir():
             self._folder.mkdir()
             self._folder.chmod(0o755)  # whatever the umask: the mode of each copy decides
-        write_beside(path, content, rights_of(self._config_file, Rights(0o640))).replace(path)
+        for companion in contents.keys() - {reference.path}:
+            self._write(reference.companion(path, companion.suffix), contents[companion])
+        self._write(path, contents[reference.path])  # last, since it marks the copy as complete
+
+    def _write(self, path: Path, content: bytes) -> None:
+        """Write a copy with the rights of the configuration file; but a private key is never for all users."""
+        rights = rights_of(self._config_file, Rights(0o640))
+        if b"PRIVATE KEY-----" in content:
+            rights = replace(rights, mode=rights.mode & ~stat.S_IRWXO)
+        write_beside(path, content, rights).replace(path)
 
     def prune(self, needed: Collection[Path]) -> None:
         """Remove all other copies."""
+        prefixes = set(map(_prefix_of, needed))
         with suppress(OSError):
             for path in self._folder.iterdir():
-                if path not in needed:
+                if _prefix_of(path) not in prefixes:
                     path.unlink()
 
     def read_record(self) -> Record:
@@ -67,10 +79,17 @@ class Store:
 
     def write_record(self, record: Record) -> None:
         """Write the record, once the copies that it names would survive a power failure. Raises as `read_record`."""
-        for name, digest in record.good.items():
-            with suppress(FileNotFoundError):
-                flush(self.copy_path(name, digest))
+        prefixes = {_prefix_of(self.copy_path(name, digest)) for name, digest in record.good.items()}
+        for path in self._folder.glob("*"):
+            if _prefix_of(path) in prefixes:
+                with suppress(FileNotFoundError):
+                    flush(path)
         self._record.write({"pid": record.pid, "at": record.at, "loaded": record.loaded, "good": record.good})
+
+
+def _prefix_of(copy: Path) -> tuple[str, ...]:
+    """Return the digests of name and content, which the copies of a certificate and of its key share."""
+    return tuple(copy.name.split("-")[:2])
 
 
 def digest_of_copy(copy: str) -> str:

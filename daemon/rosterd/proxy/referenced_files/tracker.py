@@ -69,6 +69,7 @@ class FileTracker:
         self._find = find
         self._text: str | None = None
         self._reloading: Mapping[str, Reference] = {}
+        self._at_last_reload: Mapping[str, Version] = {}
         self._reads = 0
         """The number of reads in progress, whose copies no version names yet."""
         self._worker = 0
@@ -129,16 +130,16 @@ class FileTracker:
         name = reference.name
         errors: list[OSError] = []
 
-        def keep(digest: str, content: bytes) -> None:
+        def keep(digest: str, contents: Mapping[Path, bytes]) -> None:
             try:
                 if self.is_watching:
-                    self._store.keep(name, digest, content)
+                    self._store.keep(reference, digest, contents)
             except OSError as error:
                 errors.append(error)
 
         def read_if_changed() -> Version | None:
             is_same = known is not None and not known.obstacle and known.stamp == state_of(reference).stamp
-            return known if is_same else read_version(reference, keep)
+            return known if is_same else read_version(reference, known, keep)
 
         try:
             version = await self.readers.run(name, read_if_changed)
@@ -186,6 +187,12 @@ class FileTracker:
     def loadable(self) -> list[str]:
         """The changed files whose present version HAProxy has not rejected."""
         return [name for name in self.changed if not self._is_rejected(name)]
+
+    @property
+    def grown(self) -> frozenset[str]:
+        """The files that were only appended to since the last reload, which may thus have found a part of one."""
+        earlier = self._at_last_reload
+        return frozenset(name for name in earlier if self.versions.get(name, Version()).has_grown_from(earlier[name]))
 
     @property
     def errors(self) -> dict[str, str]:
@@ -260,6 +267,7 @@ class FileTracker:
             elif stamp is not None and is_same_file(stamp, version.stamp):
                 torn.add(name)
         self._worker, self._examined, self.torn = pid, set(references), frozenset(torn)
+        self._at_last_reload = versions
         await self._note_loaded(pid, loaded, references)
         await self.track(text)
 
@@ -295,7 +303,7 @@ class FileTracker:
             await self.read_all()
         versions = dict(self.versions)
         rejections = self._unfit_for_check(versions)
-        unsteady = self.being_written | self.torn if to_reload else frozenset()
+        unsteady = self.being_written | (self.torn - self.grown) if to_reload else frozenset()
         latest = {name: versions[name].digest for name in unsteady & versions.keys()}
         first: ConfigRefused | None = None
         while True:

@@ -6,7 +6,7 @@ import asyncio
 import errno
 import glob
 import stat
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import blake2b
@@ -14,7 +14,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Final, TypeVar
 
-from rosterd.proxy.referenced_files.references import Kind, Reference
+from rosterd.proxy.referenced_files.references import Kind, Reference, in_certificate_list
 from rosterd.system.file_reader import FileReader, FilesHang
 from rosterd.system.files import Stamp, read_regular, read_text, stamp_of
 from rosterd.system.settling import FileState
@@ -38,6 +38,12 @@ class Version:
     digest: str = ABSENT
     changed_at: float = 0.0
     obstacle: str = ""
+    size: int = 0
+    origin: Stamp = ()
+    """The stamp of the earliest version from which appends alone have led to this one."""
+
+    def has_grown_from(self, earlier: Version) -> bool:
+        return self.origin == earlier.origin and self.size > earlier.size
 
 
 def is_same_file(one: Stamp, other: Stamp) -> bool:
@@ -55,18 +61,18 @@ def files_of(reference: Reference) -> list[Path]:
         if path.is_dir():
             return sorted(each for each in path.iterdir() if each.is_file() and not each.name.startswith("."))
         if reference.kind is Kind.CERTIFICATE:
-            return _with_companions(path)
+            return _with_companions(reference)
         if reference.kind is Kind.CERTIFICATE_LIST:
-            rows = (line.partition("#")[0].split() for line in read_text(path).splitlines())
-            return [path, *chain.from_iterable(_with_companions(reference.base / row[0]) for row in rows if row)]
+            listed = dict.fromkeys(in_certificate_list(read_text(path), reference))
+            return [path, *chain.from_iterable(map(files_of, listed))]
     except (OSError, ValueError):
         pass  # HAProxy's check names what is wrong
     return [path]
 
 
-def _with_companions(certificate: Path) -> list[Path]:
-    companions = (Path(f"{certificate}{suffix}") for suffix in _BESIDE_CERTIFICATE)
-    return [certificate, *filter(stamp_of, companions)]
+def _with_companions(certificate: Reference) -> list[Path]:
+    companions = (certificate.companion(certificate.path, suffix) for suffix in _BESIDE_CERTIFICATE)
+    return [certificate.path, *filter(stamp_of, companions)]
 
 
 def state_of(reference: Reference) -> FileState:
@@ -76,32 +82,46 @@ def state_of(reference: Reference) -> FileState:
     return FileState(tuple(chain.from_iterable(stamps)), b"present" if any(stamps) else b"", size)
 
 
-def read_version(reference: Reference, keep: Callable[[str, bytes], object]) -> Version | None:
+def read_version(
+    reference: Reference, known: Version | None, keep: Callable[[str, Mapping[Path, bytes]], object]
+) -> Version | None:
     """Return the present version; None if it changed while it was read.
 
-    `keep` gets digest and content, unless the reference stands for several files.
+    `keep` gets the digest and the contents, unless the reference is a directory, or names files elsewhere.
     """
     before, files = state_of(reference).stamp, files_of(reference)
-    digest, content = blake2b(digest_size=16), b""
+    contents: dict[Path, bytes] = {}
     try:
         changed_at = max(map(_changed_at, (reference.path, *files)))
         for path in files:
             found = path.stat()
             if stat.S_ISFIFO(found.st_mode):
                 return Version(before, obstacle="it is a FIFO: put a regular file in its place")
-            content = read_regular(path, found.st_size)
-            digest.update(f"{path.name}\0{len(content)}\0".encode(errors="surrogateescape"))
-            digest.update(content)
+            contents[path] = read_regular(path, found.st_size)
     except OSError as error:
         has_grown = error.errno == errno.EFBIG and state_of(reference).stamp != before
         return None if has_grown else Version(before, changed_at=_changed_at(reference.path))
     if state_of(reference).stamp != before:
         return None
+    digest, content = _digest_of(contents), contents.get(reference.path, b"")
     if reference.kind is Kind.LIST and b"\n" not in content and b"\r" in content.rstrip():
         return Version(before, obstacle="its lines end with CR alone, so HAProxy reads only the first: save it with LF")
-    if files == [reference.path]:
-        keep(digest.hexdigest(), content)
-    return Version(before, digest.hexdigest(), changed_at)
+    if files == [reference.path] or (reference.kind is Kind.CERTIFICATE and reference.path in contents):
+        keep(digest, contents)
+    origin = before
+    if known is not None and is_same_file(known.stamp, before):
+        beginning = {**contents, reference.path: content[: known.size]}
+        if _digest_of(beginning) == known.digest:
+            origin = known.origin
+    return Version(before, digest, changed_at, size=len(content), origin=origin)
+
+
+def _digest_of(contents: Mapping[Path, bytes]) -> str:
+    digest = blake2b(digest_size=16)
+    for path, content in contents.items():
+        digest.update(f"{path.name}\0{len(content)}\0".encode(errors="surrogateescape"))
+        digest.update(content)
+    return digest.hexdigest()
 
 
 def _changed_at(path: Path) -> float:

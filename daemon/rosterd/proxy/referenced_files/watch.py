@@ -15,9 +15,10 @@ from typing import Final
 
 from rosterd.proxy.referenced_files.references import Kind, Reference
 from rosterd.proxy.referenced_files.tracker import FileTracker
-from rosterd.proxy.referenced_files.versions import is_same_file, state_of
+from rosterd.proxy.referenced_files.versions import Version, files_of, is_same_file, state_of
 from rosterd.system.event_loop import next_time
 from rosterd.system.file_reader import FileReader, FilesHang
+from rosterd.system.files import Stamp
 from rosterd.system.settling import OPEN_QUIET_S, FileChange, Settling
 from rosterd.system.watcher import REPORTS_ONLY_WRITES, Watcher
 
@@ -28,7 +29,7 @@ WRITER_PATIENCE_S: Final = 300.0 if REPORTS_ONLY_WRITES else OPEN_QUIET_S
 
 RESTLESS_WRITES: Final = 3
 RESTLESS_WITHIN_S: Final = 10.0
-"""A file that was rewritten in place so often within this time may be again at any moment."""
+"""A file that was rewritten in place so often within this time may be again at any moment. Appends do not count."""
 
 
 class _WatchedFile:
@@ -36,6 +37,11 @@ class _WatchedFile:
         self.reference = reference
         self.settling = Settling({}, WRITER_PATIENCE_S)
         self.rewritten_at = deque[float](maxlen=RESTLESS_WRITES)
+        self.polled_stamp: Stamp = ()
+        self.was_truncated = False
+        """Whether the file was seen smaller than its last version."""
+        self.paths = frozenset({reference.path})
+        """The file, and those that HAProxy reads with it, such as a key."""
         self._is_directory = False
 
     def is_concerned_by(self, path: Path) -> bool:
@@ -43,7 +49,13 @@ class _WatchedFile:
         if path.parent == self.reference.path:
             self._is_directory = True
             return True
-        return path == self.reference.path and not self._is_directory
+        return path in self.paths and not self._is_directory
+
+    def note_version(self, before: Version, after: Version, now: float) -> None:
+        is_appended = after.has_grown_from(before) and not self.was_truncated
+        if is_same_file(before.stamp, after.stamp) and not is_appended:
+            self.rewritten_at.append(now)
+        self.was_truncated = False
 
     def is_restless(self, now: float) -> bool:
         return len(self.rewritten_at) == RESTLESS_WRITES and now < self.rewritten_at[0] + RESTLESS_WITHIN_S
@@ -103,19 +115,20 @@ class FileWatch:
 
     async def _poll(self, watcher: Watcher, on_change: Callable[[str], object]) -> None:
         self._take_wanted()
-        if self._must_follow:
+        if self._must_follow or not watcher.is_complete:
             await self._follow(watcher)
         has_changes = False
         for name, file in self._files.items():
             before = self._tracker.versions.get(name)
             await self._read_if_complete(file)
             if self._tracker.versions.get(name) != before:
-                has_changes = self._must_follow = True  # a link may lead elsewhere now
+                has_changes = self._must_follow = True
                 self._note_writers()
                 on_change(name)
         self._note_writers()
-        if has_changes:
+        if self._must_follow:
             await self._follow(watcher)
+        if has_changes:
             await self._tracker.prune()
 
     def _take_wanted(self) -> None:
@@ -126,14 +139,22 @@ class FileWatch:
         self._must_follow |= self._files != known
 
     async def _follow(self, watcher: Watcher) -> None:
-        paths = []
+        """Renew the watches: after a change, a link may lead elsewhere or a folder may be another one."""
+        self._must_follow = False
+        files = []
         for name, file in self._files.items():
             version = self._tracker.versions.get(name)
             if file.reference.kind is not Kind.LUA_PATH and not (version and version.obstacle):
-                paths.append(file.reference.path)
-        self._must_follow = False
+                files.append(file)
+
+        def follow() -> None:
+            for file in files:
+                if not file.reference.path.is_dir():
+                    file.paths = frozenset(files_of(file.reference))
+            watcher.follow(path for file in files for path in file.paths)
+
         with suppress(FilesHang, OSError):  # polling goes on
-            await self._follower.run(partial(watcher.follow, paths))
+            await self._follower.run(follow)
 
     async def _read_if_complete(self, file: _WatchedFile) -> None:
         tracker, reference, settling = self._tracker, file.reference, file.settling
@@ -143,16 +164,20 @@ class FileWatch:
             await tracker.read(reference, lambda _: False)  # it fails at once, and notes that
             return
         known = tracker.versions.get(reference.name)
+        if known is not None and state.size < known.size:
+            file.was_truncated = True
+        if state.stamp != file.polled_stamp:
+            file.polled_stamp, self._must_follow = state.stamp, True
         if not settling.known:
             settling.known = {reference.path: state}
         is_complete = settling.look({reference.path: state}, self._clock())
         is_unread = known is None or known.stamp != state.stamp or bool(known.obstacle)
         if not is_unread or (settling.is_under_way and not is_complete):
             return
-        if known is not None and is_same_file(known.stamp, state.stamp):
-            file.rewritten_at.append(self._clock())
         if not await tracker.read(reference, lambda version: version.stamp == state.stamp and not settling.has_writer):
             settling.note(reference.path, FileChange.TOUCHED, self._clock())
+        elif known is not None:
+            file.note_version(known, tracker.versions.get(reference.name, known), self._clock())
 
     async def _wait(self) -> None:
         now = self._clock()

@@ -49,3 +49,11 @@ def test_copies_replace_whole_names_and_can_be_taken_out_again():
     assert changed.splitlines()[2] == "acl c path /a.lst"
     assert copies_in(changed) == {"/a.lst": "/copies/1-a.lst"}
     assert without_copies(changed) == text
+
+
+@pytest.mark.parametrize("action", ["add-acl", "del-acl", "set-map", "del-map"])
+def test_action_on_a_list_names_its_copy(action):
+    text = f"acl a src -f /a.lst\nhttp-request {action}(/a.lst) %[src]\n"
+    changed = with_copies(text, {"/a.lst": "/copies/1-a.lst"})
+    assert f"{action}(/copies/1-a.lst)" in changed
+    assert without_copies(changed) == text
