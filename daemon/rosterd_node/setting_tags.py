@@ -2,6 +2,7 @@
 
 SETTING_TAGS = (
     "allow",
+    "check.https",
     "check.type",
     "compress",
     "redirect_from",

@@ -2,8 +2,9 @@
 
 Each answer has the headers `x-version` and `x-backend-ip`, and the head of the request as its body. `statuses` maps
 patterns of `METHOD PATH` to a status; 0 closes the connection. Health checks are `CHECK PATH`. The default is 200.
-A pattern may also be that of `host NAME`, or of `stranger METHOD PATH` for a request without a cookie. In the place of
-a status may stand `hang`, a page that begins with `<`, or the target of a redirect.
+A pattern may also be that of `host NAME`, or of `stranger METHOD PATH` for a request without a cookie, or of
+`plain METHOD PATH` for one without X-Forwarded-Proto. In the place of a status may stand `hang`, a page that begins
+with `<`, or the target of a redirect.
 """
 
 from __future__ import annotations
@@ -67,6 +68,8 @@ class _Version:
             asked = request, *(f"host {name}" for name in re.findall(r"(?i)\nhost: (\S+)", head.decode()))
             if b"\ncookie:" not in head.lower():
                 asked = *asked, f"stranger {request}"
+            if b"\nx-forwarded-proto:" not in head.lower():
+                asked = *asked, f"plain {request}"
             played = (
                 each for pattern, each in self._statuses.items() if any(re.fullmatch(pattern, one) for one in asked)
             )

@@ -270,6 +270,8 @@ def _defaults_name(service: ServiceSettings) -> str:
     check = service.check
     over_tls = ("tls",) if service.server_tls else ()
     request = check.method, check.path, bool(check.host), check.status, check.send, check.expect, *over_tls
+    if check.https:
+        request = *request, "https"
     if check.type == "connect":
         request = (check.type,)
     options = service.balance, service.retry_on, service.retries, check.timeout_s, *request

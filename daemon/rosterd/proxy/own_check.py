@@ -137,7 +137,8 @@ async def _status(
 
 def _headers(check: CheckSettings) -> dict[str, str]:
     grpc = {"content-type": "application/grpc", "te": "trailers"} if str(check.method) == "POST" else {}
-    return {"user-agent": "rosterd-health-check", **grpc}
+    forwarded = {"x-forwarded-proto": "https"} if check.https else {}
+    return {"user-agent": "rosterd-health-check", **forwarded, **grpc}
 
 
 async def _status_by_h1(

@@ -163,7 +163,7 @@ def try_answer(tried: Tried | None) -> bytes:
     if tried is None:
         return _encoded({"statuses": None})
     result = [tried.is_worse, tried.text[: 2 * MAX_TEXT], tried.closes[:MAX_TEXT]]
-    return _encoded({"statuses": [tried.old, tried.new], "result": result})
+    return _encoded({"statuses": [tried.old, tried.new], "result": result, "needs_https": tried.needs_https})
 
 
 def tried_in(payload: bytes, path: str, switch: Switch) -> Tried | None:
@@ -174,7 +174,7 @@ def tried_in(payload: bytes, path: str, switch: Switch) -> Tried | None:
         if "result" not in fields:
             return compare_statuses(path, old, new, switch)
         is_worse, text, closes, *_ = fields["result"]
-        return Tried(old, new, is_worse is True, _text(text), _text(closes))
+        return Tried(old, new, is_worse is True, _text(text), _text(closes), fields.get("needs_https") is True)
     except OF_DAMAGE:
         return None
 

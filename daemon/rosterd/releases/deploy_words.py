@@ -25,8 +25,17 @@ def failed_rehearsal(results: Mapping[str, Tried], *, has_old: bool) -> str:
         if tried.is_worse:
             unwatched = "--watch 0" if path == FRONT_PAGE else f"--watch 0, and do not try {path}"
             option = f"--closes {quote(tried.closes)}" if tried.closes else unwatched
-            return f"{failed}: {tried.text or f'to GET {path}, {tried.statuses}'}\n{_KEEP} {option}"
+            finding = tried.text or f"to GET {path}, {tried.statuses}"
+            return "\n".join((f"{failed}: {finding}", *_of_redirected_check(results), f"{_KEEP} {option}"))
     return ""
+
+
+def _of_redirected_check(results: Mapping[str, Tried]) -> Iterator[str]:
+    if any(tried.needs_https for tried in results.values()):
+        yield (
+            "warning: the health check is redirected to HTTPS, and so passes even if the app is not ready: "
+            "add the label rosterd.check.https=true"
+        )
 
 
 def of_rehearsal(results: Mapping[str, Tried]) -> Iterator[str]:
@@ -35,6 +44,7 @@ def of_rehearsal(results: Mapping[str, Tried]) -> Iterator[str]:
             yield f"rehearsed {tried.text}" if is_served(tried.new) else f"warning: {tried.text}"
         elif path != HEALTH_CHECK and (tried.old or tried.new):
             yield f"{'tried' if is_served(tried.new) else 'warning: tried'} GET {path}: {tried.statuses}"
+    yield from _of_redirected_check(results)
 
 
 def rehearsed(results: Mapping[str, Tried]) -> tuple[str, ...]:

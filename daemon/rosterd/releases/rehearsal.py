@@ -70,6 +70,8 @@ class Tried(NamedTuple):
     text: str = ""
     closes: str = ""
     """The path that the release would have to close."""
+    needs_https: bool = False
+    """The new version redirects its health check to HTTPS."""
 
     @property
     def may_be_early(self) -> bool:

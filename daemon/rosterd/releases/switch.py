@@ -213,11 +213,16 @@ def count_routes(service: str) -> Steering:
     return Steering(entries=((f"{USES}switch", "/"), (f"{service}{TRIAL}", "/")))
 
 
-def own_checks(paths: Mapping[ServerKey, str], names: Mapping[ServerKey, Sequence[str]]) -> Steering:
+def own_checks(
+    paths: Mapping[ServerKey, str], names: Mapping[ServerKey, Sequence[str]], https: Mapping[ServerKey, bool]
+) -> Steering:
     """Return the entries of the map by which servers get the health check, and the host name, that they declare."""
     of_paths = ((f"{server}{PROBE}/{service}", path) for (service, server), path in paths.items())
     of_names = ((f"{server}{PROBE}:HOST/{service}", f"/{own[0]}") for (service, server), own in names.items())
-    return Steering(entries=(*of_paths, *of_names))
+    of_schemes = (
+        (f"{server}{PROBE}:PROTO/{service}", "/https" if is_on else "/") for (service, server), is_on in https.items()
+    )
+    return Steering(entries=(*of_paths, *of_names, *of_schemes))
 
 
 def _ids(seats: Iterable[Seat]) -> list[int]:

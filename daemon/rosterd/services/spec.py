@@ -11,7 +11,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, fie
 
 from rosterd.services import logins
 from rosterd.services import rules as rule_keys
-from rosterd.services.keys import HONOURED, PUBLIC, READABLE, SINGULAR, TAG, TAG_SECONDS, honoured
+from rosterd.services.keys import HONOURED, PUBLIC, READABLE, SINGULAR, TAG, TAG_SECONDS, TAG_SWITCH, honoured
 from rosterd.services.servers import (
     AckTimeout,
     ServerProtocol,
@@ -264,6 +264,11 @@ class CheckSettings(Section):
         description="Host header of the request; only with mode http. The default is the first name of `hosts`. "
         "Without any, a check with a `path` is HTTP/1.0 without the header, and one without sends localhost",
     )
+    https: Annotated[bool, HONOURED, TAG_SWITCH] = Field(
+        default=False,
+        description="Send `X-Forwarded-Proto: https`, for an application that would redirect the check to HTTPS. It "
+        "does not turn on TLS, as `server_tls` does. Only with mode http",
+    )
     status: Annotated[Annotated[str, BeforeValidator(_status_list), Field(max_length=200)] | None, HONOURED] = Field(
         None,
         description=f"Statuses that pass, such as 200-299,401; only with mode http. The default is {PATH_STATUS} with "
@@ -300,7 +305,7 @@ class CheckSettings(Section):
     fall: int = Field(3, ge=1, le=100, description="Number of failed checks in a row that take a server down")
 
 
-OF_REQUEST = ("method", "path", "host", "status", "overdue_s")
+OF_REQUEST = ("method", "path", "host", "https", "status", "overdue_s")
 
 _FOREIGN_TO_CHECK = {"http": ("send", "expect"), "tcp": ("type", *OF_REQUEST)}
 """Which keys of a check have no meaning in a mode."""

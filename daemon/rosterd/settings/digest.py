@@ -33,6 +33,8 @@ def settings_digest(settings: Settings) -> str:
     services = []
     for service in (*settings.services, *settings.declared):
         keys = service.model_dump(mode="json", include=_OF_SERVICE, exclude=_SECRET)
+        if not service.check.https:  # a balancer before 0.8.0 lacks the key, and checks alike
+            del keys["check"]["https"]
         services.append(digest_of(keys))
     return digest_of(
         {

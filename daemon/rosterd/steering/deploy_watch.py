@@ -44,10 +44,11 @@ from rosterd.releases.switch import (
 from rosterd.releases.verdict import Verdict, judge
 from rosterd.services.blocks import DeclaredService
 from rosterd.services.steering import NO_STEERING, Steering
-from rosterd.settings import ServiceSettings, Settings
+from rosterd.settings import CheckSettings, ServiceSettings, Settings
 from rosterd_node.route_syntax import check_path
 from rosterd_node.sites import tags_in
 from rosterd_node.tags import CONTAINER
+from rosterd_node.tags import switch as switch_in
 
 JUDGE_FOR_S: Final = 600.0
 """After `rosterd-deploy` has died, the old version's error rate is a measure for this long."""
@@ -126,6 +127,7 @@ class DeployWatch:
     """By the names of servers, since the next deploy's containers may get the same identities."""
     _no_fallback: dict[str, str] = field(default_factory=dict)
     _check_paths: dict[ServerKey, str] = field(default_factory=dict)
+    _check_https: dict[ServerKey, bool] = field(default_factory=dict)
     _verdicts: dict[str, Verdict] = field(default_factory=dict)
     _tally: Tally = field(default_factory=Tally)
     _table: Mapping[str, int] = field(default_factory=dict)
@@ -188,14 +190,15 @@ class DeployWatch:
         for name, service in self._settings.items():
             if not self.switch.is_in_place:
                 parts += self._move_requests(name, service)
-            self._note_check_paths(scene, service, members[name])
+            self._note_checks(scene, service, members[name])
             self._note_names(service, members[name])
             if self._has_fragments(scene, service):
                 parts.append(count_routes(name) if self._is_counting else NO_STEERING)
                 if self.switch.falls_back and not self.switch.is_in_place:
                     parts.append(fall_back(Phase.OVER if self.is_fallback_over else phase, name, self.seats[name]))
-        checks = NO_STEERING if self.switch.is_in_place else own_checks(self._check_paths, self._check_names)
-        self.steering, self._steered_phase = Steering.joined((checks, *parts)), phase
+        if not self.switch.is_in_place:
+            parts.insert(0, own_checks(self._check_paths, self._check_names, self._check_https))
+        self.steering, self._steered_phase = Steering.joined(parts), phase
         self._note_visits()
         if self.switch.is_in_place and phase is Phase.STARTING:
             self._served_before = frozenset(filter(self._is_served, self.seats))
@@ -243,17 +246,22 @@ class DeployWatch:
             self._no_fallback[service.name] = "set `proxy.deploy_fallback = true` on each balancer"
         return not self._no_fallback[service.name]
 
-    def _note_check_paths(self, scene: Scene, service: ServiceSettings, members: Sequence[Member]) -> None:
+    def _note_checks(self, scene: Scene, service: ServiceSettings, members: Sequence[Member]) -> None:
         """Give new members the check that they declare. It outlasts the old ones, until HAProxy is reloaded."""
         if not isinstance(service, DeclaredService) or service.check.type != "request":
             return
-        of_block = scene.settings.declared[service.block].check.path or "/"
-        present = service.check.path or "/"
+        of_block, present = scene.settings.declared[service.block].check, service.check
         for member in members:
-            path = tags_in(member.tags, service.declared_as).get("check", of_block).strip()
-            if self._side_of(member) is Side.NEW and path != present:
+            if self._side_of(member) is not Side.NEW:
+                continue
+            key, tags = (service.name, member.name), tags_in(member.tags, service.declared_as)
+            path = tags.get("check", of_block.path or "/").strip()
+            if path != (present.path or "/"):
                 with contextlib.suppress(ValueError):  # the member is refused for it
-                    self._check_paths[service.name, member.name] = check_path(path)
+                    self._check_paths[key] = check_path(path)
+            https = switch_in(tags["check.https"].strip()) if "check.https" in tags else of_block.https
+            if https is not None and https != present.https:
+                self._check_https[key] = https
 
     def _note_names(self, service: ServiceSettings, members: Sequence[Member]) -> None:
         if not isinstance(service, DeclaredService) or self.switch.phase is Phase.OVER:
@@ -273,11 +281,15 @@ class DeployWatch:
         declared = {name for key, names in self.names.items() if key[0] == service for name in names}
         return any(declared.difference(self.names.get(key, declared)) for key in self._keys(service, Side.NEW))
 
-    def check_host_of(self, key: ServerKey) -> str | None:
-        return next(iter(self._check_names.get(key, ())), None)
-
-    def check_path_of(self, key: ServerKey) -> str | None:
-        return self._check_paths.get(key)
+    def check_of(self, service: ServiceSettings, server: str) -> CheckSettings:
+        """Return the health check of one server's version; `service` has its effective values."""
+        key, usual = (service.name, server), service.check
+        own = {
+            "path": self._check_paths.get(key, usual.path),
+            "host": next(iter(self._check_names.get(key, ())), usual.host),
+            "https": self._check_https.get(key, usual.https),
+        }
+        return usual.model_copy(update=own)
 
     def _is_settled(self, running: Running | None, hosts: Mapping[str, str]) -> bool:
         """Return whether HAProxy, which has these entries in its map, runs what the present phase asks for."""

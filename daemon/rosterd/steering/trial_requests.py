@@ -203,17 +203,17 @@ class TrialRequests:
         statuses = await asyncio.gather(*(self._status(watch, service, server, path) for server in (*old, *new)))
         of_old = statuses[0] if old else watch.old_visits.get((service.name, path), Visit(NO_RESPONSE)).status
         asked = path or service.check.path or "/"
-        return _worst([compare_statuses(asked, of_old, each, watch.switch) for each in statuses[len(old) :]])
+        tried = _worst([compare_statuses(asked, of_old, each, watch.switch) for each in statuses[len(old) :]])
+        if path == HEALTH_CHECK and new and await _needs_https(watch, service, new[-1], statuses[-1]):
+            return tried._replace(needs_https=True)
+        return tried
 
     async def _status(self, watch: DeployWatch, service: ServiceSettings, server: Server, path: str) -> int:
-        host = watch.check_host_of((service.name, server.name)) or service.check.host
+        check = watch.check_of(service, server.name).model_copy(update={"timeout_s": HANG_S})
         if path:
             stripped = path.removeprefix(prefix_of(service, path)) if service.strip_path else path
-            host = host or "localhost"
             request = {"method": "GET", "path": f"/{stripped.removeprefix('/')}", "port": None}
-        else:
-            request = {"path": watch.check_path_of((service.name, server.name)) or service.check.path}
-        check = service.check.model_copy(update={**request, "host": host, "timeout_s": HANG_S})
+            check = check.model_copy(update={**request, "host": check.host or "localhost"})
         headers = {"user-agent": "rosterd-deploy", "x-forwarded-proto": self._scheme} if path else {}
         status = NO_RESPONSE
         for _ in range(ATTEMPTS):
@@ -221,6 +221,15 @@ class TrialRequests:
             if is_served(status) or status == 401:  # an application may lock its owner out after failed logins
                 break
         return status
+
+
+async def _needs_https(watch: DeployWatch, service: ServiceSettings, server: Server, status: int) -> bool:
+    """Return whether the status of a server's health check is a redirect that `check.https` would end."""
+    check = watch.check_of(service, server.name)
+    if check.https or not 300 <= status < 400:
+        return False
+    forwarded = check.model_copy(update={"https": True, "timeout_s": HANG_S})
+    return await status_of(server, service.model_copy(update={"check": forwarded}), {}) != status
 
 
 def _is_single_request(watch: DeployWatch, path: str) -> bool:

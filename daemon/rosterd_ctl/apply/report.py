@@ -59,6 +59,8 @@ def report_recovery(release: Release, result: Result) -> None:
 
 
 def _print_warnings(result: Result) -> None:
+    for warning in result.observed.serving.ignored_labels if result.observed else ():
+        print_message(f"warning: {warning}")
     for fault in result.earlier_faults:
         print_message(f"warning: as before, {fault}")
     for migration in result.migrations:

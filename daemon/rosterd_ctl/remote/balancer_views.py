@@ -11,6 +11,8 @@ from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.balancer_advice import with_user_options
 from rosterd_ctl.remote.serving import Server, Serving
 from rosterd_node.hosts.listing import COMPOSE, HOST, LIST_PORT, RETIRED
+from rosterd_node.setting_tags import SETTING_TAGS
+from rosterd_node.sites import declares, split_tag
 from rosterd_node.tags import BALANCER, CONTAINER, is_unhealthy
 
 PASSED_CHECKS: Final = ("L4OK", "L6OK", "L7OK", "PROCOK")
@@ -55,14 +57,16 @@ def parse_serving(
     answering = frozenset(views.keys() - left_out)
     servers: dict[str, Server] = {}
     alive_hosts: set[str] = set()
+    ignored_labels: set[str] = set()
     for balancer in sorted(answering):
         view = views[balancer]
         alive_hosts |= view.alive_hosts
         for member in _containers(view, project):
             server = _server(balancer, view, member)
             servers[server.id] = _united(servers.get(server.id, server), server)
+            ignored_labels.update(_ignored_labels(balancer, view, member))
     reasons = {balancer: silent[balancer] for balancer in sorted(silent.keys() - left_out)}
-    return Serving(tuple(servers.values()), answering, reasons, frozenset(alive_hosts))
+    return Serving(tuple(servers.values()), answering, reasons, frozenset(alive_hosts), tuple(sorted(ignored_labels)))
 
 
 def hold_problem(views: Mapping[str, View], deploy: str) -> str:
@@ -89,6 +93,17 @@ def _containers(view: View, project: str) -> list[Document]:
         elif RETIRED in tags or tags[HOST] not in alive_hosts:  # a shutdown stops containers, and the boot starts them
             found.setdefault(tags[CONTAINER], member)
     return list(found.values())
+
+
+def _ignored_labels(balancer: str, view: View, member: Document) -> Iterator[str]:
+    service = member["tags"][COMPOSE].partition("/")[2]
+    for unused in view.status.get("unused_tags", ()):
+        is_known = split_tag(unused["tag"])[1] in SETTING_TAGS
+        if is_known and member["name"] in unused["members"] and declares(member["tags"]):
+            yield (
+                f"{service}: the balancer on {balancer} ignores the label rosterd.{unused['tag']}: "
+                f"if it is older than rosterctl, run {rosterctl('setup')}"
+            )
 
 
 def _server(balancer: str, view: View, member: Document) -> Server:

@@ -41,6 +41,8 @@ class Serving:
     balancers: frozenset[str] = frozenset()
     silent: Mapping[str, str] = field(default_factory=dict)
     alive_hosts: frozenset[str] = frozenset()
+    ignored_labels: tuple[str, ...] = ()
+    """A sentence for each label of a site that this rosterctl knows, and that has no effect on a balancer."""
 
     def urls_of(self, service: str) -> list[str]:
         servers = (server for server in self.servers if server.service == service)

@@ -129,3 +129,10 @@ def test_every_balancer_has_to_vouch_for_a_hold():
 def test_a_balancer_has_failed_only_until_it_runs_again(runs, failed):
     members = (record(f"web2-{status}", "10.0.0.2", status, role="balancer", node="web2") for status in runs)
     assert View({}, members_answer(report(*members))["members"]).failed_balancers == failed
+
+
+@pytest.mark.parametrize(("tag", "warnings"), [("check.https", 1), ("admin.check.https", 1), ("retries", 0)])
+def test_label_that_an_older_balancer_ignores_is_named(tag, warnings):
+    site = HostList({"app-r": TAGS | {"hosts": "shop", tag: "true"}})
+    serving = parse_serving({"web1": view(site, unused_tags=[{"tag": tag, "members": [NAME]}])}, {}, "shop", ())
+    assert [f"rosterd.{tag}" in warning for warning in serving.ignored_labels] == [True] * warnings

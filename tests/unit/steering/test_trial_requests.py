@@ -28,8 +28,9 @@ async def test_new_server_that_no_poll_has_seen_up_is_not_a_failure(web):
     lines = {
         name: SimpleNamespace(name=name, address=ip_address(web.address), port=web.port) for name in ("old", "new")
     }
-    watch = SimpleNamespace(counted_services={"shop"}, seats={"shop": [old, new]}, check_path_of=lambda _: "")
-    watch.switch, watch.check_host_of = Switch("abcd1234", "", "", "", new=frozenset({"new"})), lambda _: None
+    watch = SimpleNamespace(counted_services={"shop"}, seats={"shop": [old, new]})
+    watch.switch = Switch("abcd1234", "", "", "", new=frozenset({"new"}))
+    watch.check_of = lambda service, _server: service.check
     report = SimpleNamespace(decided=SimpleNamespace(lines={"shop": lines}), tls=SimpleNamespace(is_on=False))
     trials = TrialRequests({"abcd1234": watch}, lambda: report, lambda: [ServiceSettings(name="shop")])
     payload = try_payload("abcd1234", "")

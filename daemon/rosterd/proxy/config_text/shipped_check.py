@@ -57,9 +57,9 @@ class ShippedChecks:
         return self._answers[key]
 
     def _has_check_of_deploy(self, service: str, server: str) -> bool:
-        """During a deploy, the map may give a new server another path or host name than its service has."""
+        """During a deploy, the map may give a new server another path, host name or scheme than its service has."""
         hosts = self._config.hosts
-        return f"{server}{PROBE}/{service}" in hosts or f"{server}{PROBE}:HOST/{service}" in hosts
+        return any(f"{server}{PROBE}{part}/{service}" in hosts for part in ("", ":HOST", ":PROTO"))
 
     def _has_shipped_lines(self, service: ServiceSettings) -> bool:
         proxy = self._config.proxies[service.name]
@@ -92,12 +92,16 @@ class ShippedChecks:
             yield f"http-check set-var(check.host) '{host_of_server}'"
             uri = f"""uri-lf '%[srv_name,concat({PROBE}/,check.service),map_str("{path}","{check.path}")]'"""
             host = "%[var(check.host)]"
+            usual = "/https" if check.https else "/"
+            scheme = f"""'%[srv_name,concat({PROBE}:PROTO/,check.service),map_str("{path}",{usual}),ltrim(/)]'"""
         else:
             uri = f"uri {check.path}"
             host = f"'%[{host_of_service}]'"
+            scheme = "https" if check.https else ""
+        forwarded = f" hdr X-Forwarded-Proto {scheme}" if scheme else ""
         version = f" ver HTTP/1.1 hdr Host {host}" if check.host else ""
         grpc = " hdr content-type application/grpc hdr te trailers" if str(check.method) == "POST" else ""
-        yield f"http-check send meth {check.method} {uri}{version} hdr User-Agent rosterd-health-check{grpc}"
+        yield f"http-check send meth {check.method} {uri}{version} hdr User-Agent rosterd-health-check{forwarded}{grpc}"
         yield f"http-check expect status {check.status}"
 
 

@@ -79,6 +79,8 @@ def added(plan):
         ({"check": {"type": "connect"}, "protocol": "h2", "sticky": "cookie"}, {}),
         ({"protocol": "h2"}, {"proxy": {"keep_counters": True}}),
         ({"protocol": "h2", **TLS}, DECLARED),
+        ({"check": {"https": True}}, DECLARED),
+        ({"check": {"https": True}, "protocol": "h2"}, {}),
         ({"server_tls": {"name": "a.test", "sni": "host", "ca_file": "/ca.pem", "certificate_file": "/c.pem"}}, {}),
         ({"server_tls": {"verify": False}}, {}),
         (TCP, {}),
