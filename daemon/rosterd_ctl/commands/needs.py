@@ -80,6 +80,8 @@ class Needs:
     recovery: Recovery = Recovery.NEVER
     reads_external: bool = False
     """It deletes volumes or networks, so it has to know which ones the file calls external."""
+    compares_file: bool = False
+    """It applies nothing of the file, but reads all of it if it can, in order to name the edits that wait."""
     on_replaces_all_hosts: bool = False
     """Otherwise --on replaces only `x-rosterd.hosts`, and the balancers and the hosts of single services stay."""
     accepts_empty_name: bool = False
@@ -134,6 +136,7 @@ ROLLBACK: Final = Needs(
 RESTART: Final = Needs(
     acts_on="the released services of {project}, on all its hosts",
     follows=(Option.NAME,),
+    compares_file=True,
     reads=Reads.TARGETS_IF_POSSIBLE,
     connects=Connects.ALL,
     search=Search.PLACED_AND_RETURNED,
