@@ -76,6 +76,7 @@ class Control:
             encrypted=agent.snapshot.encrypted if agent.snapshot else None,
             host_problems=agent.snapshot.host_problems if agent.snapshot else (),
             missing_nodes=agent.missing_nodes,
+            blocked_udp=agent.snapshot.blocked_udp if agent.snapshot else None,
             full_disks=tuple(map(str, self.disks.full)),
             limits=settings.policy,
             agent_since=agent.reachability.since,
