@@ -28,6 +28,8 @@ from rosterd_node import deploy_protocol as protocol
 from rosterd_node.deploy_protocol import Cancel, Command, Engines, Renew, Report, Request, Verb
 
 RENEW_S: Final = 3.0
+_WAIT_LONGER: Final = "if the app needs longer to start, raise --wait"
+"""The advice of every released balancer. It cannot see into a container, so the client may know better."""
 
 
 class Decision(Enum):
@@ -48,6 +50,7 @@ class Switchable(Protocol):
     @property
     def grace_period_s(self) -> float: ...
     def involves(self, container: Container) -> bool: ...
+    def wrong_listener(self) -> str: ...
     def stop_old(self) -> None: ...
     def start_new(self) -> None: ...
     def admit(self) -> None: ...
@@ -93,6 +96,7 @@ class SiteSwitch(threading.Thread):
         """The balancer is too old for a deploy in place."""
         self._last_line = ""
         self._start_error = ""
+        self._wrong_listener = ""
         self._balancer_error = ""
         self._decision = Decision.PENDING
         self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
@@ -121,7 +125,8 @@ class SiteSwitch(threading.Thread):
         """Why the new version has failed, in one line. A balancer of 0.5.0 does not tell."""
         if not self._was_told_to_start:  # the balancer has refused to begin
             return self._last_line
-        return self._start_error or self.aftermath.new_failure or self._balancer_error
+        failure = self._start_error or self.aftermath.new_failure or self._balancer_error
+        return f"{failure}; {self._wrong_listener}" if self._wrong_listener else failure
 
     def ask_again(self) -> None:
         """Clear `has_passed` until the balancer has confirmed it."""
@@ -148,7 +153,7 @@ class SiteSwitch(threading.Thread):
 
     def _exchange(self, number: int) -> None:
         """Send one report, and execute the commands of its answer. `number` is the site's on the connection."""
-        answer = self._context.deploys.request(lambda: self._report(number), self._print, self._context.judging.wait_s)
+        answer = self._context.deploys.request(lambda: self._report(number), self._relay, self._context.judging.wait_s)
         self._state = answer.state
         self._may_probe = answer.may_probe
         self.aftermath = answer.aftermath
@@ -177,6 +182,12 @@ class SiteSwitch(threading.Thread):
         if self._decision is Decision.PENDING:
             self._has_news.wait(RENEW_S - 0.5)
             self._has_news.clear()
+
+    def _relay(self, text: str) -> None:
+        """Print a line of the balancer, but not the advice to wait for an app that listens elsewhere."""
+        if _WAIT_LONGER in text and self._site:
+            self._wrong_listener = self._site.wrong_listener()
+        self._print(text.replace(_WAIT_LONGER, self._wrong_listener or _WAIT_LONGER))
 
     def _print(self, text: str) -> None:
         self._last_line = text
@@ -282,11 +293,17 @@ class SiteSwitch(threading.Thread):
             case Verb.RESTORE if self._site:
                 self._site.revert()
             case Verb.LOGS:
-                for container in command.containers:
-                    host = hosts[container.host]
-                    self._print(f"the last log lines on {host.name}:\n{last_output(host, container.id)}")
+                self._diagnose(command)
             case Verb.REMOVE:
                 in_parallel(lambda gone: hosts[gone.host].remove(gone.id), command.containers)
+
+    def _diagnose(self, command: Command) -> None:
+        """Print the logs of failed containers. A wrong port may also have ended the switch through a HEALTHCHECK."""
+        if self._site and not self._wrong_listener and not self.is_serving:
+            self._wrong_listener = self._site.wrong_listener()
+        for container in command.containers:
+            host = self._context.hosts[container.host]
+            self._print(f"the last log lines on {host.name}:\n{last_output(host, container.id)}")
 
 
 def _to_protocol(host: int, container: Container) -> protocol.Container:

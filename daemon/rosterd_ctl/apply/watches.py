@@ -102,6 +102,10 @@ class SiteWatch:
             return container.is_running and not site.containers.is_old(container)
         return container.is_running
 
+    def wrong_listener(self) -> str:
+        """Return nothing: the site listens where it did."""
+        return ""
+
     def start_new(self) -> None:
         self.has_measured = True
         self._are_workers_new.wait()

@@ -1,9 +1,11 @@
-"""Finds out whether a container accepts connections, whatever its protocol is."""
+"""Finds out whether and where a container accepts connections, whatever its protocol is."""
 
 from __future__ import annotations
 
-import re
+import struct
+from dataclasses import dataclass
 from enum import Enum, auto
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
 
 from docker.errors import APIError
@@ -16,7 +18,21 @@ READ_TABLES: Final = ("cat", "/proc/net/tcp", "/proc/net/tcp6", "/proc/net/unix"
 _TCP_LISTENS, _UNIX_LISTENS = "0A", "00010000"
 """In the fourth column: the state of a TCP socket, and the flags of a Unix socket."""
 _DOCKERS_RESOLVER: Final = "0B00007F:"
-_LOOPBACK: Final = re.compile(r"(0{16}FFFF0000)?[0-9A-F]{6}7F:|0{24}01000000:")
+
+
+@dataclass(frozen=True, slots=True)
+class Listener:
+    """A TCP socket that accepts connections."""
+
+    address: IPv4Address | IPv6Address
+    port: int
+
+    @property
+    def is_loopback(self) -> bool:
+        return self.address.is_loopback
+
+    def __str__(self) -> str:
+        return f"[{self.address}]:{self.port}" if self.address.version == 6 else f"{self.address}:{self.port}"
 
 
 class Listening(Enum):
@@ -49,6 +65,16 @@ def read_listening_on(host: Host, container: str) -> Listening:
     listening = read_listening(host.engine, container)
     if listening is not Listening.UNKNOWN:
         return listening
+    return parse_listening(_read_by_helper(host, container))
+
+
+def read_tables_on(host: Host, container: str) -> str:
+    """Return the kernel's tables of a running container's sockets, also for an image without `cat`."""
+    _, tables, _ = host.engine.execute(container, READ_TABLES)
+    return _read_by_helper(host, container) if parse_listening(tables) is Listening.UNKNOWN else tables
+
+
+def _read_by_helper(host: Host, container: str) -> str:
     api = host.engine.api
     config = api.create_host_config(
         network_mode=f"container:{container}", cap_drop=["ALL"], log_config=LogConfig(type="json-file")
@@ -58,21 +84,37 @@ def read_listening_on(host: Host, container: str) -> Listening:
         try:
             api.start(helper)
             api.wait(helper, timeout=api.timeout)
-            return parse_listening(api.logs(helper).decode(errors="replace"))
+            return str(api.logs(helper).decode(errors="replace"))
         finally:
             api.remove_container(helper, v=True, force=True)
-    return Listening.UNKNOWN
+    return ""
 
 
 def parse_listening(tables: str) -> Listening:
     if "local_address" not in tables:
         return Listening.UNKNOWN
-    listening = Listening.NOWHERE
+    listeners = parse_listeners(tables)
+    if not all(listener.is_loopback for listener in listeners):
+        return Listening.ON_NETWORK
+    return Listening.LOCALLY if listeners or has_unix_listener(tables) else Listening.NOWHERE
+
+
+def has_unix_listener(tables: str) -> bool:
+    return any(line.split()[3:4] == [_UNIX_LISTENS] for line in tables.splitlines())
+
+
+def parse_listeners(tables: str) -> list[Listener]:
+    """Return the TCP listeners of the container's own programs, each once."""
+    listeners = []
     for row in map(str.split, tables.splitlines()):
-        if len(row) < 4 or row[1].startswith(_DOCKERS_RESOLVER):
-            continue
-        if row[3] == _TCP_LISTENS and not _LOOPBACK.match(row[1]):
-            return Listening.ON_NETWORK
-        if row[3] in (_TCP_LISTENS, _UNIX_LISTENS):
-            listening = Listening.LOCALLY
-    return listening
+        if row[3:4] == [_TCP_LISTENS] and not row[1].startswith(_DOCKERS_RESOLVER):
+            address, _, port = row[1].partition(":")
+            listeners.append(Listener(_parse_address(address), int(port, 16)))
+    return list(dict.fromkeys(listeners))
+
+
+def _parse_address(digits: str) -> IPv4Address | IPv6Address:
+    """Read an address that the kernel has printed as little-endian words."""
+    words = struct.iter_unpack("<I", bytes.fromhex(digits))
+    address = ip_address(b"".join(word.to_bytes(4) for (word,) in words))
+    return address.ipv4_mapped or address if isinstance(address, IPv6Address) else address

@@ -12,6 +12,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Sequence
 
+from rosterd_ctl.apply.listeners import wrong_listener
 from rosterd_ctl.apply.operations.base import Operation, SiteFailed, Trial
 from rosterd_ctl.apply.operations.containers import ServiceContainers
 from rosterd_ctl.apply.operations.handover import Handover
@@ -156,6 +157,14 @@ class Site(Operation):
         if self.containers.is_old(container):
             return self._handover.has_begun
         return self.containers.is_new(container) and self.containers.started_at is not None
+
+    def wrong_listener(self) -> str:
+        """Return where the new site or an app listens, if its requests go elsewhere. One container speaks for all."""
+        with ignore_failure("the new containers may be gone"):
+            for part in reversed(self.parts):
+                if problem := wrong_listener(part.step.service, *part.inspect_new()[0]):
+                    return problem
+        return ""
 
     def stop_old(self) -> None:
         """Stop the old version, and take its snapshot."""
