@@ -7,6 +7,7 @@ import subprocess
 import sys
 import zlib
 from collections.abc import Mapping, Sequence
+from itertools import pairwise
 from pathlib import Path
 from typing import IO, Final, cast
 
@@ -45,6 +46,8 @@ def run_script(engine: Engine, arguments: Sequence[str], project: Path) -> int:
     if arguments[0] in ("init", "join", "restore") and not engine.container(AGENT):
         with connect("") as local:
             own_images.equip(local, engine)
+        if arguments[0] != "join":  # only its token says whether that host gets a balancer
+            settings.check(engine, BALANCER_IMAGE, _first_settings(engine, arguments, project))
         if "--settings" not in arguments:
             settings.write(engine, REGISTRAR_IMAGE, settings.ON_HOST, settings.read_folder(project / settings.LOCAL))
             arguments = [*arguments, "--settings", settings.ON_HOST]
@@ -52,6 +55,16 @@ def run_script(engine: Engine, arguments: Sequence[str], project: Path) -> int:
     if arguments[0] == "backup" and not sys.stdout.isatty():  # the script refuses a terminal
         return _back_up(command, _environ(engine))
     return run_process(command, _environ(engine)).returncode
+
+
+def _first_settings(engine: Engine, arguments: Sequence[str], project: Path) -> settings.Files:
+    """Return the files with which a new balancer would start."""
+    for option, folder in pairwise(arguments):
+        if option == "--settings":
+            is_valid = folder and ":" not in folder  # the script refuses any other
+            return settings.read(engine, REGISTRAR_IMAGE, str(Path(folder).absolute())) if is_valid else {}
+    present = settings.read(engine, REGISTRAR_IMAGE, settings.ON_HOST)
+    return {**present, **settings.read_folder(project / settings.LOCAL)}
 
 
 def _back_up(command: Sequence[str], environ: Mapping[str, str]) -> int:

@@ -103,8 +103,13 @@ def read_folder(folder: Path) -> Files:
 
 
 def read_balancer(balancer: Host) -> Files:
-    with balancer.engine.mounted(balancer.image, balancer.settings) as window:
-        archive = balancer.engine.archive(window, balancer.settings)
+    return read(balancer.engine, balancer.image, balancer.settings)
+
+
+def read(engine: Engine, image: str, folder: str) -> Files:
+    """Return the files in a folder of a host."""
+    with engine.mounted(image, folder) as window:
+        archive = engine.archive(window, folder)
     return {name.partition("/")[2]: content for name, content in files_in(archive).items()} if archive else {}
 
 
