@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import atexit
 import gc
+import os
 import sys
 from typing import Final
 
@@ -72,7 +73,16 @@ def app() -> None:
     """
 
 
+def _replace_closed_input() -> None:
+    """Take a closed input for an empty one. Otherwise the next connection would get its descriptor."""
+    if not sys.stdin:
+        descriptor = os.open(os.devnull, os.O_RDONLY)  # the lowest free one, which is 0
+        os.set_inheritable(descriptor, True)
+        sys.stdin = os.fdopen(descriptor)
+
+
 def main() -> None:
+    _replace_closed_input()
     gc.set_threshold(_MIN_OBJECTS)
     atexit.register(gc.freeze)  # else Python spends its last collections on every object of every module
     interrupt_on_signals()
