@@ -153,3 +153,35 @@ networks: {proxy: {external: true, name: "${COMPOSE_PROJECT_NAME}-proxy"}}
 """
     Path("compose.yaml").write_text(PROJECT.replace("${KEY}", "${KEY:?}") + volumes)
     assert Checkout(Selection()).external("shop") == External(("bare", "live_db", "older_form"), ("shop-proxy",))
+
+
+@pytest.mark.parametrize("dotted", ["x-rosterd.hosts: [ssh://web1]", "x-rosterd.snapshot: true"])
+def test_advice_on_a_dotted_key_can_be_pasted(dotted):
+    right = (
+        "name: shop\nx-rosterd: {hosts: [ssh://web1]}\n"
+        "services:\n  web:\n    image: app\n    x-rosterd: {snapshot: true}\n"
+    )
+    Path("compose.yaml").write_text(right)
+    expected = Checkout(Selection()).read()
+    wrong = right.replace(f"x-rosterd: {{{dotted.partition('.')[2]}}}", dotted)
+    Path("compose.yaml").write_text(wrong)
+    (message,) = Checkout(Selection()).targets().dotted_keys
+    Path("compose.yaml").write_text(wrong.replace(dotted, message.split("`")[1]))
+    assert Checkout(Selection()).read() == expected
+
+
+def test_keys_that_an_included_file_loses_are_named():
+    Path("parts").mkdir()
+    Path("compose.yaml").write_text(PROJECT + 'include: ["${PARTS:-parts}/all.yaml"]\n')
+    Path("parts/all.yaml").write_text("include: [{path: [db.yaml]}]\nx-rosterd: {hosts: [ssh://replaced]}\n")
+    Path("parts/db.yaml").write_text("x-rosterd: {data: [db]}\nservices: {db: {image: db, x-rosterd: {kind: data}}}\n")
+    targets, config, _ = Checkout(Selection()).read()
+    assert ["parts/db.yaml" in message and "`data: [db]`" in message for message in targets.lost_keys] == [True]
+    assert config["services"]["db"]["x-rosterd"] == {"kind": "data"}
+
+
+def test_services_of_other_profiles_are_read_with_their_keys():
+    migrate = "  migrate: {image: app, profiles: [tools], env_file: absent.env, x-rosterd: {kind: migration}}\n"
+    Path("compose.yaml").write_text(PROJECT + migrate)
+    inactive = Checkout(Selection()).inactive_definitions(["web"])
+    assert {name: service["x-rosterd"] for name, service in inactive.items()} == {"migrate": {"kind": "migration"}}

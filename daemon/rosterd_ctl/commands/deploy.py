@@ -13,6 +13,7 @@ from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.planning.moves import ignoring_local_content, plan_moves
 from rosterd_ctl.planning.name_variable import Reading, was_released_as, with_recorded_places
 from rosterd_ctl.planning.plan import Planner, Request
+from rosterd_ctl.project.builds import SCALED_TO_ZERO
 from rosterd_ctl.project.checkout import NAME_VARIABLE, Checkout
 from rosterd_ctl.project.extension import misplaced_keys
 from rosterd_ctl.project.model import Project
@@ -34,10 +35,13 @@ def deploy(
     if unknown := sorted(set(named) - config["services"].keys()):
         known = ", ".join(config["services"])
         raise Refused(f"the project has no service {unknown[0]}: name one of {known}, or give its --profile")
+    if targets.dotted_keys and not session.survey().history.live_releases:  # no script relies on this file yet
+        raise Refused("nothing was changed: correct the keys above")
     sources = Sources(config, reading.written, checkout.variable)
     artifacts = session.artifacts
     engines = [host.engine for host in session.hosts if host.url in (*targets.hosts, *targets.others)]
     with session.reading_ahead():
+        unpulled = local_images.unpulled(artifacts.local(), config)
         built, artifacts.built = local_images.prepare(artifacts.local(), checkout, config, platform_of(engines))
     seen = session.survey()
 
@@ -45,6 +49,8 @@ def deploy(
     doubts = _doubts(checkout, seen.history)
     request = Request(project, targets.hosts, named, runs_migrations=not skips_migrations, doubts=doubts)
     request = replace(request, listed_data=targets.data, warnings=list(misplaced_keys(reading.written)))
+    off_profile = checkout.inactive_definitions({*config["services"], *config.get(SCALED_TO_ZERO, ())})
+    request = replace(request, unpulled=unpulled, off_profile=off_profile)
     # Each of these takes a further run of Compose, so it is read only if the plan needs it.
     if any(container.service not in config["services"] for container in seen.containers):
         request = replace(request, inactive=checkout.inactive_services())

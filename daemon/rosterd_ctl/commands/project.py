@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
@@ -41,6 +42,8 @@ def choose_project(command: str, needs: Needs, selection: Selection, *, has_empt
     chosen = replace(_read(needs, selection), has_empty_name=has_empty_name)
     for line in _notes_on_options(command, needs, chosen):
         print_message(line)
+    for ignored in (*chosen.targets.dotted_keys, *chosen.targets.lost_keys):  # it may be why no host responds
+        print_message(f"warning: {ignored}")
     if needs.reads_external and chosen.checkout.has_project:
         try:
             chosen = replace(chosen, external=chosen.checkout.external(chosen.targets.name))
@@ -53,6 +56,9 @@ def _read(needs: Needs, selection: Selection) -> ChosenProject:
     checkout = Checkout(selection)
     if needs.reads is Reads.WHOLE_FILE:
         return ChosenProject(selection, checkout, *checkout.read())
+    if needs.compares_file:
+        with contextlib.suppress(Refused):
+            return ChosenProject(selection, checkout, *checkout.read())
     if needs.reads is Reads.TARGETS_IF_POSSIBLE:
         return ChosenProject(selection, checkout, checkout.kept_targets())
     if needs.reads is Reads.TARGETS_UNLESS_ON and selection.hosts:

@@ -10,7 +10,17 @@ from graphlib import TopologicalSorter
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import rosterctl
-from rosterd_ctl.planning import checks, notes, questions, role_advice, roles, shared_names
+from rosterd_ctl.planning import (
+    checks,
+    limits,
+    notes,
+    questions,
+    reachability,
+    role_advice,
+    roles,
+    shared_names,
+    unapplied,
+)
 from rosterd_ctl.planning.carry_over import carry_over, predates_details
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.image_changes import format_changes, image_changes
@@ -18,7 +28,7 @@ from rosterd_ctl.planning.moves import Move
 from rosterd_ctl.planning.placement import place
 from rosterd_ctl.planning.rollback import changed_migrations
 from rosterd_ctl.project import guesses, units
-from rosterd_ctl.project.model import APP, External, Kind, Project, Service, Storage
+from rosterd_ctl.project.model import APP, Document, External, Kind, Project, Service, Storage
 from rosterd_ctl.remote.running import CONFIG_HASH, Container, HostState
 from rosterd_ctl.remote.serving import Serving
 from rosterd_ctl.state.drift import describe_restored, drift
@@ -108,6 +118,10 @@ class Request:
     """The file's `x-rosterd.data`. It also protects what `project` does not have from the file, as in a rollback."""
     warnings: Sequence[str] = ()
     """About the Compose file."""
+    unpulled: Collection[str] = ()
+    """The services whose image is this machine's earlier copy from a registry."""
+    off_profile: Document = field(default_factory=dict)
+    """The definitions of the services whose profile is not on."""
 
     @property
     def external(self) -> External:
@@ -232,6 +246,7 @@ class Planner:
         changes = image_changes(created, self._hosts, self._history)
         downgrades = [change.question for change in changes if change.is_downgrade and not self._request.is_rollback]
         advice = self._role_advice(created, behind=[service for service in outdated if service.kind is Kind.DATA])
+        advice.warnings += reachability.front_warnings(self._definitions, stepped)
         urgent_notes = list(self._urgent_notes(created))
         return Plan(
             definitions=self._definitions,
@@ -262,9 +277,9 @@ class Planner:
             # Its containers are of 0.5.0, and lack the details. Storing them would make a version that never ran.
             if predates_details(service.name, self._hosts):
                 services[service.name] = service.without_details()
-        unapplied = [service.name for service in outdated if not self._is_adopted_database(service)]
+        waiting = [service.name for service in outdated if not self._is_adopted_database(service)]
         requested = replace(self._project, services=services)
-        staying = {*unapplied, *self._running_outside_file(removed)} - set(self._returned_migrations())
+        staying = {*waiting, *self._running_outside_file(removed)} - set(self._returned_migrations())
         return requested.with_services_of(self._released, staying)
 
     def _returned_migrations(self) -> list[str]:
@@ -539,6 +554,9 @@ class Planner:
         if is_new:
             yield from checks.renaming_obstacles(self._definitions, service, self._departing_containers())
         yield from checks.label_errors(self._project.name, service)
+        if not self._request.is_rollback and not self._request.is_restart:
+            replicas = sum(self._replicas(service, host) for host in self._hosts)
+            yield from limits.obstacles(self._project.name, service, replicas, self._history.services.get(service.name))
         yield from self._lost_variables(service)
         started = {other.name for other in created}
         for host in self._placed[service.name]:
@@ -603,6 +621,17 @@ class Planner:
         for note in drift(self._hosts, self._history):
             if not (self._request.is_rollback and note in advised_rollbacks):
                 yield note
+        if self._request.runs_migrations:
+            yield from self._skipped_migrations().values()
+        if not created:  # the user has expected a change
+            yield from self._unpulled_images()
+
+    def _skipped_migrations(self) -> dict[str, str]:
+        return unapplied.skipped_migrations(self._project, self._request.off_profile, self._history)
+
+    def _unpulled_images(self) -> Iterator[str]:
+        services = [self._services[name] for name in self._request.unpulled]
+        return unapplied.unpulled_images(list(filter(self._is_current, services)), self._request.named)
 
     def _notes(self, created: Sequence[Service], /) -> Iterator[str]:
         """Yield advice, to which the user need not agree."""
@@ -612,9 +641,16 @@ class Planner:
         for name in sorted(self._request.inactive):
             if any(host.running(name) for host in self._hosts):
                 yield f"{name}: runs, and stays as it is: to release it too, give its --profile"
+        left_out = self._request.off_profile.keys() - self._skipped_migrations().keys() - self._released.services.keys()
+        if left_out:
+            yield f"these services are left out, since no --profile names theirs: {', '.join(sorted(left_out))}"
+        yield from self._unpulled_images()
         if any(service.kind is Kind.SITE for service in created):
             for job in filter(self._is_init_job, created):
-                yield f"{job.name}: may be an init job, and starts before the sites. If it needs one, add a depends_on"
+                yield (
+                    f"{job.name}: may be an init job, and starts before the sites. If it needs one, add a depends_on. "
+                    "If they have to wait for its end, give it `x-rosterd: {kind: migration}`"
+                )
         yield from notes.service_notes(self._definitions, created, self._history)
         yield from notes.unused_host_notes(
             self._definitions, [host for host in self._hosts if host.url in self._request.urls]

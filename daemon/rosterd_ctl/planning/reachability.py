@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator
 
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning.definitions import Definitions
-from rosterd_ctl.project import units
+from rosterd_ctl.project import guesses, units
 from rosterd_ctl.project.model import Kind, Project, Service
 from rosterd_ctl.remote.running import HostState
 
@@ -25,11 +25,32 @@ def obstacles(definitions: Definitions, service: Service, host: HostState, start
 
 def warnings(definitions: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
     """Yield the connections that would fail, although the file names none. An app may have them in its source."""
+    for other, problem in _unreachable(definitions, service, host, started):
+        if not _is_front_of(definitions.project, service, other):
+            yield problem
+
+
+def front_warnings(definitions: Definitions, started: Collection[str]) -> Iterator[str]:
+    """Yield each site that cannot reach its app from one of its hosts. Requests fail there, even if nothing changes."""
+    for site in definitions.project.services_of_kind(Kind.SITE):
+        for host in definitions.placement.hosts[site.name]:
+            for other, problem in _unreachable(definitions, site, host, started):
+                if _is_front_of(definitions.project, site, other):
+                    yield f"{site.name}: {problem}"
+
+
+def _unreachable(
+    definitions: Definitions, service: Service, host: HostState, started: Collection[str]
+) -> Iterator[tuple[Service, str]]:
     for other in definitions.remote_peers(service, host):
         if _may_connect(definitions.project, service, other) and (
             problem := _problem(definitions, service, host, other, started)
         ):
-            yield problem
+            yield other, problem
+
+
+def _is_front_of(project: Project, site: Service, other: Service) -> bool:
+    return site.name in (*guesses.sites_in_front(project, other), *guesses.possible_fronts(project, other))
 
 
 def _may_connect(project: Project, service: Service, other: Service) -> bool:
@@ -61,7 +82,7 @@ def _problem(
     there = definitions.placement.hosts[other.name][0]
     problem = f"on {host.name} it cannot reach {other.name}, which runs on {there.name}: {', and '.join(remedies)}"
     if service.name in units.sites_of(project, other) and not other.hosts and not project.data_of(other):
-        problem += f". To run {other.name} on each host of the site instead, set its x-rosterd.kind: app"
+        problem += f". To run {other.name} on each host of the site instead, give it `x-rosterd: {{kind: app}}`"
     elif service.name in units.sites_of(project, other):
         problem += f". Or keep {service.name} beside its app, with `x-rosterd: {{hosts: [{there.url}]}}`"
     return problem

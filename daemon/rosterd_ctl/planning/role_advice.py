@@ -10,7 +10,7 @@ from rosterd_ctl.planning import roles
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.project import guesses, units
 from rosterd_ctl.project.kinds import has_route
-from rosterd_ctl.project.model import Kind, Project, Service
+from rosterd_ctl.project.model import APP, Kind, Project, Service
 from rosterd_ctl.state.history import History
 
 
@@ -87,9 +87,9 @@ def for_rollback(target: Project, restored: Project, created: Sequence[Service],
     if jobs := [service.name for service in created if _is_job(service, history)]:
         advice.warnings.append(
             f"this rollback runs the earlier version of these jobs again: {', '.join(jobs)}. "
-            "A rollback never runs a service with x-rosterd.kind: migration"
+            "A rollback never runs a service with `x-rosterd: {kind: migration}`"
         )
-    advice.warnings += _store_warnings(restored, created, history)
+    advice.warnings += _downgrade_warnings(restored, created, history)
     return advice
 
 
@@ -97,35 +97,70 @@ def _half_release(project: Project, names: Sequence[str]) -> str:
     return (
         f"half a release: the changes to {', '.join(names)} are not applied. What has a volume counts as data, but "
         f"this may be your app. To release it now, run {rosterctl('deploy', *names)}. To end the guess, "
-        f"{_line_to_paste(project)}"
+        f"{_how_to_declare(project)}"
     )
 
 
 def _behind_by_guess(names: Sequence[str]) -> str:
     return (
         f"the changes to {', '.join(names)} are not applied, since what has a volume counts as data: "
-        f"run {rosterctl('deploy', *names)}. To end the guess, list only the real data services in x-rosterd.data"
+        f"run {rosterctl('deploy', *names)}. To end the guess, list the real data services as `data` below `x-rosterd:`"
     )
 
 
 def _first_plan_notes(project: Project) -> Iterator[str]:
-    """Yield the line to paste, if any guess of data is in doubt."""
-    stores = [name for name, service in project.services.items() if guesses.may_be_store(project, service)]
-    if stores or guesses.doubtful_data(project):
-        yield f"the data services are a guess. To declare them, {_line_to_paste(project)}"
+    if _in_doubt(project):
+        yield f"the data services are a guess. To declare them, {_how_to_declare(project)}"
 
 
-def _line_to_paste(project: Project) -> str:
-    """Return the advice to add `x-rosterd.data`, with the services that may belong on the other side."""
-    data = guesses.likely_data(project)
-    doubtful = [service.name for service in guesses.doubtful_data(project)]
-    stores = [name for name, service in project.services.items() if guesses.may_be_store(project, service)]
-    advice = f"add `data: [{', '.join(data)}]` to x-rosterd"
-    if listed := [name for name in doubtful if name in data]:
-        advice += f". Keep {', '.join(listed)} there only if it is no part of your app"
-    if left_out := [name for name in (*doubtful, *stores) if name not in data]:
-        advice += f". List {', '.join(left_out)} too only if an older image would harm its data"
-    return advice
+def _in_doubt(project: Project) -> list[Service]:
+    """Return the services of which only the user knows whether they are data."""
+    unlisted = [service for service in project.services.values() if not service.follows_list]
+    return [*guesses.doubtful_data(project), *(service for service in unlisted if _may_be_downgraded(project, service))]
+
+
+def _may_be_downgraded(project: Project, service: Service) -> bool:
+    """Return whether a rollback would run a third party's older program on its own files, unasked."""
+    if service.kind not in (Kind.SITE, Kind.WORKER) or service.declared_kind or service.image.is_built:
+        return False
+    return bool(guesses.own_folder(project, service))
+
+
+def _how_to_declare(project: Project) -> str:
+    """Return the choices for `x-rosterd.data`. A finished list would be pasted unread, and end all warnings."""
+    doubtful = _in_doubt(project)
+    sure = [service.name for service in project.services_of_kind(Kind.DATA) if service not in doubtful]
+    choices = [f"{service.name} (now {service.kind})" for service in doubtful]
+    with_sure = f", with `{', '.join(sure)}`" if sure else ""
+    return (
+        f"write a list `data` below `x-rosterd:`{with_sure}, and decide on {', '.join(choices)}. "
+        "Listed, a service changes only when a deploy names it, and is never rolled back: right for a store. "
+        "Left out, it changes with each deploy, and a rollback runs an older image on its files: right for your app"
+    )
+
+
+def _downgrade_warnings(project: Project, created: Sequence[Service], history: History) -> Iterator[str]:
+    """Yield a warning for each service that a rollback gives an older pulled image on its own volume."""
+    for service in created:
+        newest = history.project_with(service.name)
+        if newest is None or not _may_be_downgraded(project, service):
+            continue
+        released = newest.services[service.name]
+        if not released.declared_kind and _gets_older_image(service, history):
+            kind = APP if units.sites_of(project, service) else service.kind
+            yield (
+                f"{service.name}: it gets an older image, which may not read what the newer one has written to "
+                f"{guesses.own_folder(project, service)}. If it is a store, list it as data. If that is safe, "
+                f"give it `x-rosterd: {{kind: {kind}}}` with your next release"
+            )
+
+
+def _gets_older_image(service: Service, history: History) -> bool:
+    """Return whether a service gets another image than its last one, and than that of its last deploy."""
+    releases = [release for release in history.live_releases if service.name in release.services]
+    deploys = [release for release in releases if release.rollback_to is None and not release.is_restart]
+    newest = {release.services[service.name].image.fingerprint for release in (*releases[-1:], *deploys[-1:])}
+    return service.image.fingerprint not in newest
 
 
 def _store_warnings(project: Project, created: Sequence[Service], history: History) -> Iterator[str]:
@@ -137,7 +172,7 @@ def _store_warnings(project: Project, created: Sequence[Service], history: Histo
         if guesses.may_be_store(project, service):
             yield (
                 f"{service.name}: it counts as a site, so an undo or a rollback gives it an older image on the same "
-                "volume. If it is a store, such as MinIO, list it in x-rosterd.data"
+                "volume. If it is a store, such as MinIO, give it `x-rosterd: {kind: data}`"
             )
 
 
@@ -151,8 +186,8 @@ def _still_data(services: Sequence[Service]) -> str:
 
 def _runs_on_each_host(service: Service) -> str:
     return (
-        f"{service.name} has x-rosterd.kind: app, perhaps from a YAML anchor, and so runs on each host of its site. "
-        "If it must run once, give it `x-rosterd: {kind: worker}`. Otherwise name its own x-rosterd.hosts"
+        f"{service.name} has `kind: app`, perhaps from a YAML anchor, and so runs on each host of its site. "
+        "If it must run once, give it `x-rosterd: {kind: worker}`. Otherwise add `hosts` to its x-rosterd"
     )
 
 
@@ -167,12 +202,18 @@ def _service_notes(definitions: Definitions, service: Service, history: History)
         sites = project.services_of_kind(Kind.SITE)
         if any(name in part.needs for site in sites for part in (site, *units.apps_of(project, site))):
             yield (
-                f"{name}: it is a job that a site depends on, so it runs first. Set its x-rosterd.kind: migration, "
-                "so that a rollback does not run it again"
+                f"{name}: it is a job that a site depends on, so it runs first. "
+                "Give it `x-rosterd: {kind: migration}`, so that a rollback does not run it again"
+            )
+        elif not service.declared_kind:
+            yield (
+                f"{name}: it is a job, and no site waits for it. If it prepares the database, give it "
+                "`x-rosterd: {kind: migration}`: it then ends before the sites start, and no rollback runs it"
             )
     elif service.kind is Kind.WORKER and (fronts := guesses.possible_fronts(project, service)):
         effect = "requests fail while it is replaced" if is_replaced else "its later releases will fail requests"
-        yield f"{name}: if it is the app behind {fronts[0]}, {effect}. To have them held, set its x-rosterd.kind: app"
+        remedy = "To have them held, give it `x-rosterd: {kind: app}`"
+        yield f"{name}: if it is the app behind {fronts[0]}, {effect}. {remedy}"
 
 
 def _is_job(service: Service, history: History) -> bool:

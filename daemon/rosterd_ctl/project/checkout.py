@@ -24,6 +24,7 @@ from rosterd_ctl.project import complaints, compose
 from rosterd_ctl.project.builds import BUILD_VARIABLES, SCALED_TO_ZERO, Build
 from rosterd_ctl.project.env_files import EnvFiles
 from rosterd_ctl.project.extension import parse_project_keys, parse_service_keys
+from rosterd_ctl.project.ignored_keys import dotted_keys, lost_keys
 from rosterd_ctl.project.model import EXTENSION, Document, External
 
 OWN_ENGINE: Final = ""
@@ -57,6 +58,9 @@ class Targets:
     others: Sequence[str] = ()
     addresses: dict[str, str] = field(default_factory=dict)
     data: Sequence[str] = ()
+    dotted_keys: Sequence[str] = field(default=(), repr=False)
+    lost_keys: Sequence[str] = field(default=(), repr=False)
+    """These two have a message for each key that has no effect."""
 
     @property
     def project(self) -> str:
@@ -160,6 +164,18 @@ class Checkout:
         """Return the services whose profile is not on."""
         every = _checked_output(self._config(["--services"], ["--profile=*"])).split()
         return set(every) - set(_checked_output(self._config(["--services"])).split())
+
+    def inactive_definitions(self, active: Collection[str]) -> Document:
+        """Return the services whose profile is not on, as far as Compose can read them."""
+        texts = "".join(map(self._env_files.text_of, self._files))
+        if self._files and not re.search("profiles|include|extends", texts):  # this saves a run of Compose
+            return {}
+        for options in ([], ["--no-interpolate"]):  # their variables may be missing here
+            done = self._config(options, ["--profile=*"])
+            if done.returncode == 0:
+                services = _parse_yaml(done.stdout)["services"].items()
+                return {name: service for name, service in services if name not in active and service.get("profiles")}
+        return {}
 
     def external(self, project: str) -> External:
         """Return all that the file calls external, also if no service uses it. Raises Refused.
@@ -330,12 +346,27 @@ class Checkout:
             others=service_hosts,
             addresses=dict(keys.addresses),
             data=keys.data or (),
+            dotted_keys=tuple(dotted_keys(written)),
+            lost_keys=tuple(self._lost_keys(written)),
         )
         if strangers := targets.addresses.keys() - {*targets.urls, *keys.hosts}:
             raise Refused(f"{EXTENSION}.addresses has {min(strangers)}, which is no host: write it as in `hosts`")
         if targets.urls != [OWN_ENGINE]:
             self._require_own_name()
         return targets
+
+    def _lost_keys(self, written: Document) -> Iterator[str]:
+        """Yield the keys of included files, at any depth. Compose prints neither them nor the names of the files."""
+        files = [file.resolve() for file in self._files]
+        for position, file in enumerate(files):  # the list grows
+            with contextlib.suppress(Refused):  # Compose has accepted the file, so this must not fail a command
+                document = _parse_yaml(self._env_files.text_of(file))
+                is_included = position >= len(self._files)
+                if is_included:
+                    yield from lost_keys(written, os.path.relpath(file, self.folder), document)
+                entries = self._interpolated({"include": document.get("include", [])}, written["name"])["include"]
+                named = _included_paths(entries, file.parent if is_included else self.folder)
+                files += [path for path in named if path not in files]
 
     def _require_own_name(self) -> None:
         """Raise Refused unless the file or -p names the project.
@@ -384,6 +415,13 @@ def _external_in(declared: Document) -> External:
         return tuple(sorted(found))
 
     return External(names("volumes"), names("networks"))
+
+
+def _included_paths(entries: Sequence[str | Document], folder: Path) -> Iterator[Path]:
+    for entry in entries:
+        paths = entry.get("path", []) if isinstance(entry, dict) else entry
+        for path in [paths] if isinstance(paths, str) else paths:
+            yield (folder / path).resolve()
 
 
 def _default_file() -> list[Path]:

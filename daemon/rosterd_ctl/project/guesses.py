@@ -120,19 +120,14 @@ def may_be_store(project: Project, site: Service) -> bool:
     return has_clients and bool(_written_mounts(site)) and not _uses_database(project, site)
 
 
-def likely_data(project: Project) -> list[str]:
-    """Return the list to suggest for `x-rosterd.data`. It leaves out what may be the application."""
-    names = []
-    for name, service in project.services.items():
-        if service.declared_kind:
-            is_data = service.declared_kind == Kind.DATA
-        elif service.kind is Kind.DATA:
-            is_data = not may_be_app(project, service)
-        else:
-            is_data = service.kind is not Kind.MIGRATION and bool(database_signs(service))
-        if is_data:
-            names.append(name)
-    return names
+def own_folder(project: Project, service: Service) -> str:
+    """Return a folder that a service writes; empty if it has none but those of other programs that it uses."""
+    used = [other for name, other in project.services.items() if service.uses(name)]
+    theirs = set()
+    for other in used:
+        if other.image.fingerprint != service.image.fingerprint and other.kind is not Kind.MIGRATION:
+            theirs |= {mount.store for mount in _written_mounts(other) if mount.source}
+    return next((mount.target for mount in _written_mounts(service) if mount.store not in theirs), "")
 
 
 def _uses_database(project: Project, service: Service) -> bool:
@@ -332,16 +327,16 @@ def doubts(project: Project) -> Iterator[tuple[str, str]]:
         if service.declared_kind:
             continue
         for site, reason in sites_in_front(project, service).items():
-            remedy = "If not, set its x-rosterd.kind: worker, or data"
+            remedy = "If not, give it `x-rosterd: {kind: worker}`, or `x-rosterd: {kind: data}`"
             yield service.name, f"is the app behind {site}, since {reason}. {remedy}"
 
     for service in guessed_data(project):
         if sites := sites_in_front(project, service):
             reason = _database_reason(project, service) or "it was released as data"
-            remedy = f"If it is the app behind {min(sites)}, and may be rolled back, set its x-rosterd.kind: app"
+            remedy = f"If it is the app behind {min(sites)}, and may be rolled back, give it `x-rosterd: {{kind: app}}`"
         elif not _database_ports(service):
             reason = f"it writes {_private_folder(service, [])}"
-            remedy = "If it is no database, and may be rolled back, write an x-rosterd.data without it"
+            remedy = "If it is no database, and may be rolled back, write `data` below `x-rosterd:` without it"
         else:
             continue
         if service.writes_only_configuration:

@@ -159,7 +159,7 @@ def _require_valid_list(listed: Collection[str], services: Mapping[str, Service]
             kind = Kind.SITE if has_route(service.labels) else Kind.WORKER
             errors.append(
                 f"{name}: {signs}, but {key} lacks it: add it there. If a rollback may give it an older image, "
-                f"set its {EXTENSION}.kind: {kind}"
+                f"give it `{EXTENSION}: {{kind: {kind}}}`"
             )
     if errors:
         raise Refused("\n".join(errors))

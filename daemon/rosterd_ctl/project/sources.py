@@ -45,7 +45,7 @@ class Sources:
     ) -> None:
         self.config, self._written, self._variable, self._places = config, written, variable, places
         self.local_paths: list[LocalPath] = []
-        volumes = {name: list(self._volumes(name)) for name in config["services"]}
+        volumes = self._volumes_of = {name: list(self._volumes(name)) for name in config["services"]}
         devices = dict(self._devices())
         every = chain(*volumes.values(), devices.values())
         self._writable = {path for mount, path in every if mount.storage is Storage.SHIPPED and mount.is_writable}
@@ -146,13 +146,19 @@ class Sources:
             raise Refused(f"cannot send {error.filename} ({error.strerror}): {remedy}") from None
 
     def _refuse_build_folder(self, mount: Mount, path: Path) -> None:
-        for name, service in self.config["services"].items():
-            if "build" in service and Path(service["build"]["context"]).is_relative_to(path):
-                raise Refused(
-                    f"the mount {mount.source}:{mount.target} is the build folder of {name}, and would be empty on a "
-                    "host. If it is for development, move that mount into compose.override.yaml, and release the main "
-                    "file with -f. If it is configuration that is only read, add :ro to its mounts"
-                )
+        services = self.config["services"]
+        contexts = [Path(service["build"]["context"]) for service in services.values() if "build" in service]
+        if not any(context.is_relative_to(path) for context in contexts):
+            return
+        users = [name for name, own in self._volumes_of.items() if any(source == path for _, source in own)]
+        where = f"{', '.join(users)}: " if users else ""
+        context = "" if path in contexts else f", and {mount.source} as its build context"
+        raise Refused(
+            f"{where}the mount {mount.source}:{mount.target} has a build folder, and would be empty on a host. The "
+            f"image needs the code, as by `COPY . {mount.target}` in its Dockerfile{context}. Then move the mount into "
+            "compose.override.yaml, and release the main file with -f. If it is configuration that is only read, "
+            "add :ro to its mounts"
+        )
 
     def _entries(self, path: Path, name: str) -> Iterator[Entry]:
         entry = tarfile.TarInfo(name)

@@ -129,6 +129,19 @@ def _advice_on_buildx() -> str:
 # --- pulling -----------------------------------------------------------------------------------------------------
 
 
+def unpulled(local: Engine, config: Document) -> list[str]:
+    """Return the services for which `prepare` will take this machine's copy of an image from a registry."""
+    built = Builds(config, platform="").of_image
+    services = []
+    for service, written in config["services"].items():
+        name = image_of(config, service)
+        if name in built or written.get("pull_policy") in ("always", "never"):
+            continue
+        if (local.image(name) or {}).get("RepoDigests"):
+            services.append(service)
+    return services
+
+
 def _fetch(local: Engine, config: Document, service: str, platform: str) -> str:
     """Pull the image of a service if need be, and return a reference to it."""
     written = config["services"][service]

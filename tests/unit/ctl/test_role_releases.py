@@ -124,3 +124,14 @@ def test_rollback_names_the_job_that_it_runs_again_unless_that_has_become_a_migr
     has_run = any(each.service == "flyway" and each.started_at >= began_at for each in world.web1.docker.all())
     assert (has_run, "jobs again: flyway" in output) == (not is_migration, not is_migration)
     assert world.served() == {"app1"}
+
+
+def test_job_that_no_site_depends_on_gets_the_hint_until_it_has_a_kind(world):
+    world.services["flyway"] = {"image": "flyway"}
+    for _ in ("first deploy", "known as a job"):
+        world.build("flyway", flyway=Behaviour.COMPLETES)
+        assert "`x-rosterd: {kind: migration}`" in succeed(world.deploy(is_dry_run=True))
+        succeed(world.deploy())
+    world.services["flyway"]["x-rosterd"] = {"kind": "migration"}
+    world.build("flyway", flyway=Behaviour.COMPLETES)
+    assert "kind: migration" not in succeed(world.deploy())

@@ -8,7 +8,7 @@ from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning.rollback import rollback_target
 from rosterd_ctl.project.extension import misplaced_keys
 from rosterd_ctl.project.model import Image, Kind
-from tests.unit.ctl.world import World, volume
+from tests.unit.ctl.world import World, bind, volume
 
 STARTED = {"condition": "service_started"}
 ROUTE = {"rosterd.hosts": "files.example.org"}
@@ -212,10 +212,41 @@ def test_new_protection_of_data_is_never_left_unapplied(world, store, before, af
 # --- guesses -------------------------------------------------------------------------------------------------------
 
 
-def test_first_plan_has_a_line_to_paste_only_if_a_guess_is_in_doubt(world):
-    assert any("`data: [db]`" in note for note in world.plan().notes)
-    del world.services["backend"]
-    assert not any("data: [" in note for note in world.plan().notes)
+def test_first_plan_lists_each_service_in_doubt_and_has_no_finished_line(world):
+    world.services["minio"] = {"image": "minio", "volumes": [volume("", "/data")], "labels": ROUTE}
+    (note,) = (note for note in world.plan().notes if "are a guess" in note)
+    assert "`db`, and decide on backend (now data), minio (now site)." in note
+    assert "[" not in note
+    del world.services["backend"], world.services["minio"]
+    assert not any("are a guess" in note for note in world.plan().notes)
+
+
+@pytest.mark.parametrize("has_route", [True, False])
+def test_rollback_warns_of_an_older_pulled_image_on_its_own_volume_despite_a_list(world, store, has_route):
+    world.data = ["db"]
+    store["labels"] = ROUTE if has_route else {}
+    world.deploy()
+    world.rebuild("minio")
+    world.deploy()
+    world.rebuild()
+    world.deploy()
+    assert not rollback(world).warnings
+    assert [warning.split()[0] for warning in rollback(world, 1).warnings] == ["minio:"]
+
+
+@pytest.mark.parametrize("reason", ["built", "kind", "volume of its app"])
+def test_rollback_has_no_warning_where_the_older_image_is_meant(world, store, reason):
+    world.data = ["db"]
+    world.images["minio"] = replace(world.images["minio"], is_built=reason == "built")
+    if reason == "volume of its app":
+        world.services["worker"]["volumes"] = store["volumes"]
+        store["depends_on"] = {"worker": STARTED}
+    world.deploy()
+    if reason == "kind":
+        store["x-rosterd"] = {"kind": "site"}
+    world.rebuild("minio")
+    world.deploy()
+    assert (stepped(rollback(world)), rollback(world).warnings) == (["minio"], [])
 
 
 def test_half_a_release_is_the_first_question_unless_services_are_named(world):
@@ -305,6 +336,25 @@ def test_scheduler_that_inherits_the_kind_of_the_app_is_a_question(front):
     assert not front.plan().questions
     front.services["clock"]["x-rosterd"] = {"kind": "worker"}
     assert "clock web1" in front.steps()
+
+
+def test_front_that_cannot_reach_its_app_is_a_warning_in_each_plan(front):
+    front.urls = ["web1", "web2"]
+    del front.services["db"], front.services["api"]["depends_on"]
+    (warning,) = front.plan().warnings
+    assert warning.startswith("caddy: on web2 it cannot reach api")
+    assert warning not in front.plan().notes
+    front.deploy()
+    assert (front.plan().is_empty, front.plan().warnings) == (True, [warning])
+    front.services["api"]["x-rosterd"] = {"kind": "app"}
+    assert not front.plan().warnings
+
+
+def test_mounted_code_is_refused_in_the_name_of_the_service_that_mounts_it(world):
+    world.services["worker"]["build"] = {"context": str(world.folder)}
+    world.services["web"]["volumes"] = [bind(".", "/app")]
+    with pytest.raises(Refused, match=r"^web: .*`COPY \. /app`"):
+        world.plan()
 
 
 def test_keys_below_deploy_get_a_warning_with_their_place():

@@ -117,4 +117,5 @@ class Worker(Operation):
         print_message(f"{self.name}: waiting for its end")
         limit_s = self._trial.start_limit_s(self.containers)
         if not wait_until(has_ended, limit_s=limit_s):
-            print_message(f"{self.name}: going on after {limit_s:g} s. To wait longer, set x-rosterd.kind: migration")
+            remedy = "To wait longer, give it `x-rosterd: {kind: migration}`"
+            print_message(f"{self.name}: going on after {limit_s:g} s. {remedy}")
