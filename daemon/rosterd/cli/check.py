@@ -50,6 +50,10 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     loaded = load_within(settings_file)
     revision = asyncio.run(revision_of(loaded, settings_file, renderer))
     certificate_of(loaded.admin)
+    if loaded.notify.is_on:
+        from rosterd.cli.notify import checked_receivers  # noqa: PLC0415  without [notify], none of it is loaded
+
+        checked_receivers(loaded.notify)
     certificates = asyncio.run(Admission().checked(loaded))
     sampled = revision.with_samples()
     samples = [in_each_service(sampled.services, servers) for servers in ((), SAMPLES)]
