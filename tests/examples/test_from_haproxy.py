@@ -22,18 +22,12 @@ from tests.support.documented import TREE
 PAGE: Final = Page(TREE / "docs" / "setups" / "from-haproxy.md")
 FILES: Final = TREE / "tests" / "fixtures" / "running_haproxy"
 
-NO_DESCRIPTION, NO_SOCKET, NO_LINE, VALID = (
-    "lacks the line `description rosterd:{{ structure }}`",
-    "section global has no runtime socket, by which rosterd controls HAProxy",
-    "a server has no line",
-    "are valid",
-)
+NO_LINE, VALID = "a server has no line", "are valid"
 LOOP: Final = """\
-{% for server in services[NUMBER].servers %}
-    server {{ server.name }} {{ server.address }}:{{ server.port }} id {{ server.id }} weight WEIGHT OPTIONS
-    {%- if server.state.value == "maint" %} disabled{% endif +%}
+{% for server in services["NAME"].servers %}
+    {{ server.line }} OPTIONS
 {% endfor %}
-""".replace("WEIGHT", '{{ 0 if server.state.value == "drain" else server.weight }}')
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +41,8 @@ class Balancer:
         """Return the output of `rosterd check` for this template."""
         file, settings = self.directory / "haproxy.cfg.j2", self.directory / "rosterd.toml"
         file.write_text(template, encoding="utf-8")
-        settings.write_text(f'{self.services}\n[proxy]\ntemplate_file = "{file}"\n', encoding="utf-8")
+        shipped = (TREE / "haproxy" / "rosterd.toml").read_text(encoding="utf-8").partition("[[services]]")[0]
+        settings.write_text(shipped.replace("/etc/rosterd/haproxy.cfg.j2", str(file)) + self.services, encoding="utf-8")
         return CliRunner().invoke(app, ["check", "--settings", str(settings)]).output
 
 
@@ -75,49 +70,34 @@ def test_steps_of_the_page_lead_from_a_file_to_a_template(tmp_path: Path) -> Non
     (services,) = (block.text for block in blocks("toml"))
     file, *answers = blocks("text")
     balancer, template = Balancer(tmp_path, services), file.text
-    assert NO_DESCRIPTION in balancer.check(template)
+    assert NO_LINE in balancer.check(template)
     assert len(answers) == 3
     for answer in answers:
         for step in blocks("diff"):
             if step.anchor == answer.anchor:
                 template = edited(template, step.text)
-        assert answer.text.strip() in balancer.check(template), answer.anchor
+        output = balancer.check(template)
+        assert all(line in output for line in answer.text.splitlines()), output
+        assert output.count("warning") == answer.text.count("cannot start"), output
 
 
 # --- typical files ----------------------------------------------------------------------------------------------
 
 SERVICES: Final[Mapping[str, Sequence[Mapping[str, Any]]]] = {
-    "two_services": ({"name": "web", "port": 3000}, {"name": "api", "port": 8000, "hosts": ["api"]}),
-    "database": ({"name": "postgres", "port": 5432, "mode": "tcp", "bind": ":5432"},),
+    "two_services": ({"name": "web", "port": 3000}, {"name": "api", "port": 8000}),
+    "database": ({"name": "postgres", "port": 5432, "mode": "tcp"},),
     "shop": ({"name": "app", "port": 5001},),
 }
-OF_THE_SUPERVISOR: Final = re.compile(r"^\s+(daemon|pidfile|user|group|chroot)\b.*\n", re.MULTILINE)
 SERVER: Final = re.compile(r"^\s+server (?P<name>\S+) \S+ (?P<options>.*)\n", re.MULTILINE)
 
 
-def with_global(text: str) -> str:
-    """Return the text after the first step."""
-    return OF_THE_SUPERVISOR.sub("", text).replace(
-        "global\n",
-        "global\n    description rosterd:{{ structure }}\n"
-        "    hard-stop-after {{ (1000 * proxy.hard_stop_after_s) | int }}ms\n    max-spread-checks 10ms\n",
-        1,
-    )
-
-
-def with_socket(text: str) -> str:
-    """Return the text after the second step."""
-    line = "    stats socket {{ proxy.runtime_socket }} mode 660 level admin expose-fd listeners\n"
-    return re.sub(r"^\s+stats socket .*\n", lambda _: line, text, count=1, flags=re.MULTILINE)
-
-
-def with_loop(text: str, number: int, name: str) -> str:
+def with_loop(text: str, name: str) -> str:
     """Return the text with a loop instead of the servers of one service."""
     head, title, rest = re.split(rf"^((?:backend|listen) {name}\n)", text, maxsplit=1, flags=re.MULTILINE)
     section, *others = re.split(r"^(?=\S)", rest, maxsplit=1, flags=re.MULTILINE)
     first = next(SERVER.finditer(section))
-    options = re.sub(rf"\b{first['name']}\b", "{{ server.name }}", first["options"])
-    loop = LOOP.replace("NUMBER", str(number)).replace("OPTIONS", options)
+    options = re.sub(rf"\b{first['name']}\b", "{{ server.node }}", first["options"])
+    loop = LOOP.replace("NAME", name).replace("OPTIONS", options)
     return "".join([head, title, SERVER.sub("", section).rstrip("\n") + "\n", loop, "\n", *others])
 
 
@@ -127,13 +107,9 @@ def test_file_of_a_running_haproxy_becomes_a_template(name: str, tmp_path: Path)
     services = SERVICES[name]
     balancer = Balancer(tmp_path, "\n".join(map(section_of, services)))
     template = (FILES / f"{name}.cfg").read_text(encoding="utf-8")
-    assert NO_DESCRIPTION in balancer.check(template)
-    template = with_global(template)
-    assert NO_SOCKET in balancer.check(template)
-    template = with_socket(template)
-    for number, service in enumerate(services):
+    for service in services:
         assert NO_LINE in balancer.check(template)
-        template = with_loop(template, number, service["name"])
+        template = with_loop(template, service["name"])
     assert VALID in balancer.check(template)
 
 

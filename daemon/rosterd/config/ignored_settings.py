@@ -13,6 +13,9 @@ from rosterd.settings import ServiceSettings, Settings
 _LOGGING = f"{SHIPPED_PREFIX}logging"
 """This fragment reads keys without putting them into effect."""
 
+_FOR_SHIPPED_FRONTEND = {"trusted_proxies": (), "last_server_grace_s": 5}
+"""Values of the shipped settings. An operator with frontends of their own has not asked for them."""
+
 
 def ignored_settings(
     template: Template, settings: Settings, duty: Duty = Duty.SHOULD, with_cookie: Container[str] = ()
@@ -25,6 +28,10 @@ def ignored_settings(
     unmet = {key: use for key, use in _duties(settings) if use.duty is duty}
     if all(each.sticky == "cookie" and each.name in with_cookie for each in settings.trial_services if each.sticky):
         unmet.pop("services.sticky", None)
+    if not template.uses_routes:
+        for key, shipped in _FOR_SHIPPED_FRONTEND.items():
+            if getattr(settings.proxy, key) == shipped:
+                unmet.pop(f"proxy.{key}", None)
     for key, use in unmet.items():
         if use.word not in source:
             yield f"{template.label}: ignores {key}: copy the lines that use it from the shipped template"
