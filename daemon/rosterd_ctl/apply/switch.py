@@ -1,6 +1,6 @@
 """Switches one site: reports its containers to a balancer, and does what that says.
 
-The steps and the verdict are the balancer's; daemon/rosterd/releases/deploy.py has them.
+The steps and the verdict are the balancer's; daemon/rosterd/releases/deploy has them.
 """
 
 from __future__ import annotations

@@ -219,7 +219,11 @@ def _paths(
             )
     for mount in sorted(relative, key=lambda each: each.source):
         if mount.source not in paths:
-            paths[mount.source] = _new_path(project.name, mount, paths, host)
+            try:
+                paths[mount.source] = _new_path(project.name, mount, paths, host)
+            except Refused as refusal:
+                users = [service.name for service in services if mount in service.mounts]
+                raise Refused(f"{', '.join(users)}: {refusal}") from None
     return paths
 
 
