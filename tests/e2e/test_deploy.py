@@ -19,6 +19,7 @@ from tests.e2e.journal import journal_site, listed_snapshots, read_journal, writ
 from tests.e2e.laptop import PROJECTS, stand_in
 from tests.e2e.readme import PYTHON, add_host, containers, printed, until_served, write_project
 from tests.e2e.slow_starter import FRONT, UPLOADS, slow_starter
+from tests.e2e.uploads import Uploads
 
 pytestmark = needs_lab
 
@@ -268,3 +269,21 @@ def test_script_refuses_or_names_what_would_go_wrong(lab: Lab, web: Host) -> Non
     messages = blog.deploy(0, "--watch 0 app", IMAGE="other-app")
     assert "is newer than the image" in messages
     assert "worker will stay" in messages
+
+
+def test_stored_files_are_named_and_carried_into_their_new_volume(web: Host) -> None:
+    site = Uploads(web, "album")
+    site.define(user="1234")
+    site.deploy()
+    site.make_folder()
+    site.store("a", "1")
+    site.define(user="1234", image="other-app")
+    plan = site.deploy("--dry-run")
+    assert "stored in /uploads are" in plan or "not checked" in plan  # a busy machine may reach the time limit
+
+    site.define(user="1234", volumes=["files:/uploads"])
+    site.follow(site.deploy("--new-data", exit_code=2))
+    site.store("a", "2")
+    site.store("b", "3")
+    assert site.files() == ["a=12", "b=3"]
+    assert web.docker("volume", "ls", "-q", "--filter=label=com.docker.compose.project=album") == "album_files\n"

@@ -10,48 +10,59 @@ from collections.abc import Iterator, Mapping
 
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.planning.plan import Plan
-from rosterd_ctl.project.model import Kind, Mount, Service, Storage
+from rosterd_ctl.project.model import Image, Kind, Mount, Service, Storage
 from rosterd_ctl.remote.engine import Engine, ignore_failure
 from rosterd_ctl.remote.image_files import file_digests
-from rosterd_ctl.remote.running import Container, HostState
+from rosterd_ctl.remote.running import HostState
 
 
 def hidden_file_warnings(session: Session, plan: Plan) -> list[str]:
     """Return a warning for each volume that lies over files which this deploy's images change."""
     warnings: dict[str, str] = {}
-    compared: set[tuple[str, str]] = set()
+    compared: dict[tuple[str, str, str], list[str]] = {}
     for service in plan.created:
-        fingerprint = service.image.fingerprint
-        if service.kind is Kind.DATA or fingerprint not in session.artifacts.built:
+        new_image = session.artifacts.built.get(service.image.fingerprint)
+        if service.kind is Kind.DATA or new_image is None:
             continue
-        for host, container, mount in _kept_volumes(service, plan):
-            if mount.source in warnings or (fingerprint, mount.target) in compared:
+        for host, old_image, mount, volume in _kept_volumes(service, plan):
+            if volume in warnings:
                 continue
-            compared.add((fingerprint, mount.target))
             with ignore_failure("a release does not depend on this warning"):
-                new = file_digests(session.local_engine, session.artifacts.built[fingerprint], mount.target)
-                if new and (changed := _changed_files(new, _old_files(session, host, container, mount))):
-                    warnings[mount.source] = _describe(service, mount, changed)
+                key = (old_image, new_image, mount.target)
+                if key not in compared:
+                    new = file_digests(session.local_engine, new_image, mount.target)
+                    compared[key] = _changed_files(new, _old_files(session, host, old_image, mount)) if new else []
+                if compared[key]:
+                    warnings[volume] = _describe(service, mount, compared[key])
     return list(warnings.values())
 
 
-def _kept_volumes(service: Service, plan: Plan) -> Iterator[tuple[HostState, Container, Mount]]:
-    """Yield each named volume that a service takes over from a container with another image."""
-    named = [mount for mount in service.mounts if mount.storage is Storage.VOLUME and mount.source]
+def _kept_volumes(service: Service, plan: Plan) -> Iterator[tuple[HostState, str, Mount, str]]:
+    """Yield each volume that a service takes over from another image: its host, that image, its mount and its name."""
     for host in plan.definitions.placement.hosts[service.name]:
-        for container in host.present(service.name):
-            if host.fingerprints.get(container.image_id) == service.image.fingerprint:
-                continue
-            volumes = {mount.source for mount in container.mounts.values()}
-            yield from ((host, container, mount) for mount in named if mount.source in volumes)
+        for old_image, sources in _predecessors(plan.definitions.project.name, service, host):
+            for mount, placed in zip(service.mounts, plan.definitions.mounts(service, host), strict=True):
+                if placed.storage is Storage.VOLUME and placed.source in sources:
+                    yield host, old_image, mount, placed.source
 
 
-def _old_files(session: Session, host: HostState, container: Container, mount: Mount) -> Mapping[str, str]:
-    """Read the image of the old container, on this machine if it is still here."""
+def _predecessors(project: str, service: Service, host: HostState) -> Iterator[tuple[str, set[str]]]:
+    """Yield each other image that a service has run, with its sources. After `down`, only the ledger knows them."""
+    present = host.present(service.name)
+    for container in present:
+        if host.fingerprints.get(container.image_id) != service.image.fingerprint:
+            yield container.image_id, {mount.source for mount in container.mounts.values()}
+    recorded = host.data_images.get(service.name)
+    if not present and recorded and recorded != service.image.fingerprint:
+        yield Image("", recorded).release_tag(project), set(host.data.get(service.name, {}).values())
+
+
+def _old_files(session: Session, host: HostState, image: str, mount: Mount) -> Mapping[str, str]:
+    """Read the old image, on this machine if it is still here."""
     engine: Engine = session.local_engine
-    if engine.image(container.image_id) is None:
+    if engine.image(image) is None:
         engine = session.host_named(host.name).engine
-    return file_digests(engine, container.image_id, mount.target)
+    return file_digests(engine, image, mount.target)
 
 
 def _changed_files(new: Mapping[str, str], old: Mapping[str, str]) -> list[str]:
@@ -60,7 +71,12 @@ def _changed_files(new: Mapping[str, str], old: Mapping[str, str]) -> list[str]:
 
 def _describe(service: Service, mount: Mount, changed: list[str]) -> str:
     files = changed[0] if len(changed) == 1 else f"{changed[0]} and {len(changed) - 1} more"
+    volume = f"the volume {mount.source}" if mount.source else "an anonymous volume"
+    remedy = "Let the container copy them there at its start"
+    if not mount.source:
+        origin = "the image's VOLUME" if mount.target in service.image.volumes else "it from `volumes`"
+        remedy += f". If the volume has no data, remove {origin} instead"
     return (
-        f"{service.name}: the volume {mount.source} hides changed files of the image in {mount.target} ({files}). "
-        "Docker fills a volume only once, so the old ones stay. Let the container copy them there at its start"
+        f"{service.name}: {volume} hides changed files of the image in {mount.target} ({files}). "
+        f"Docker fills a volume only once, so the old ones stay. {remedy}"
     )

@@ -20,8 +20,8 @@ from rosterd_ctl.apply.verify import Fault, Observation
 from rosterd_ctl.commands import data_risks
 from rosterd_ctl.commands.change import Change, Question
 from rosterd_ctl.commands.external import record_external
-from rosterd_ctl.commands.hidden_files import hidden_file_warnings
 from rosterd_ctl.commands.session import Session
+from rosterd_ctl.commands.traps import check_traps
 from rosterd_ctl.console import confirm, print_message, print_table
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.planning import printed_notes, shared_names
@@ -85,7 +85,7 @@ class Releaser(Change):
         self._services = plan.definitions.project.services.keys()
         self._served_before = session.found.served()
         self._question = self._make_question()
-        self._warnings = [*plan.warnings, *self._question.doubts, *hidden_file_warnings(session, plan)]
+        self._warnings = [*plan.warnings, *self._question.doubts, *check_traps(session, request, plan)]
 
     def release(self) -> None:
         """Print the plan, and carry it out. Raises CtlError unless the requested project runs in the end."""

@@ -223,9 +223,10 @@ class Engine:
         )
 
     @contextlib.contextmanager
-    def mounted(self, image: str, folder: str) -> Iterator[str]:
-        """Yield a container that never runs, and has a folder of the host at the same path."""
-        config = self.api.create_host_config(binds=[f"{folder}:{folder}"], network_mode="none", userns_mode="host")
+    def mounted(self, image: str, source: str, target: str = "") -> Iterator[str]:
+        """Yield a container that never runs, and has a volume or a path of the host at `target`, or at that path."""
+        binds = [f"{source}:{target or source}"]
+        config = self.api.create_host_config(binds=binds, network_mode="none", userns_mode="host")
         container = self.api.create_container(image, host_config=config)["Id"]
         try:
             yield container

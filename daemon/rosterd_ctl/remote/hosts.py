@@ -7,23 +7,21 @@ import io
 import json
 import posixpath
 import tarfile
-import time
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import datetime
 from http import HTTPStatus
-from itertools import islice
 from pathlib import Path
 from typing import Final
 
 from docker.errors import APIError
 from docker.types import Mount
-from docker.utils import decode_json_header
 
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import Document
+from rosterd_ctl.remote import storage
+from rosterd_ctl.remote.container_files import read_status
 from rosterd_ctl.remote.engine import Engine, connect_with, ignore_failure
 from rosterd_ctl.remote.logins import Logins
 from rosterd_ctl.remote.running import (
@@ -86,6 +84,7 @@ class Host:
         new = [container for container in self.containers(document["name"], service) if container.id not in before]
         if len(new) != count:
             raise CtlError(f"Compose has created {len(new)} of {count} containers of {service} on {self.name}")
+        storage.give_volumes(self.engine, self.image, document, new)
         return new
 
     def remove(self, container: str) -> None:
@@ -135,35 +134,9 @@ class Host:
             self.engine.api.put_archive(window, folder, marked.getvalue())
 
     def give_folder(self, path: str, owner: tuple[int, int], mode: int) -> None:
-        """Create a folder, or hand over an empty one of root's. Any other stays as it is."""
-        entry, archive = tarfile.TarInfo(posixpath.relpath(path, ROOT)), io.BytesIO()
-        entry.type, entry.mode, entry.mtime = tarfile.DIRTYPE, mode, int(time.time())
-        entry.uid, entry.gid = owner
-        with tarfile.open(fileobj=archive, mode="w") as tar:
-            tar.addfile(entry)
+        """Create a folder below ROOT, or hand over an empty one of root's. Any other stays as it is."""
         with self.engine.mounted(self.image, ROOT) as window:
-            if self._is_unused(window, path):
-                self.engine.api.put_archive(window, ROOT, archive.getvalue())
-
-    def _is_unused(self, window: str, path: str) -> bool:
-        """Return whether a folder is missing, or is as Docker creates it: empty, and root's.
-
-        It reads only the start of the folder's archive, since that may be a large database.
-        """
-        api = self.engine.api
-        params, headers = {"path": path}, {"Accept-Encoding": "identity"}
-        url = self._archive_url(window)
-        with api.get(url, params=params, headers=headers, stream=True, timeout=api.timeout) as response:
-            if response.status_code == HTTPStatus.NOT_FOUND:
-                return True
-            response.raise_for_status()
-            with tarfile.open(fileobj=response.raw, mode="r|") as tar:
-                folder, *content = islice(tar, 2)
-        return folder.isdir() and (folder.uid, folder.gid, folder.mode & 0o777) == (0, 0, 0o755) and not content
-
-    def _archive_url(self, window: str) -> str:
-        api = self.engine.api
-        return f"{api.base_url}/v{api.api_version}/containers/{window}/archive"
+            storage.give_unused(self.engine, window, ROOT, path, owner, mode)
 
     def last_lines(self, container: str) -> str:
         try:
@@ -176,17 +149,9 @@ class Host:
         return self.engine.read(window, f"{path}.whole") is not None
 
     def changed_at(self, window: str, path: str) -> float | None:
-        """Return a file's modification time, or None if it is missing.
-
-        The SDK has no call for the status of a file alone, and this one may be a large database.
-        """
-        api = self.engine.api
-        response = api.head(self._archive_url(window), params={"path": path}, timeout=api.timeout)
-        if response.status_code == 404:
-            return None
-        response.raise_for_status()
-        status = decode_json_header(response.headers["X-Docker-Container-Path-Stat"])
-        return datetime.fromisoformat(status["mtime"]).timestamp()
+        """Return a file's modification time, or None if it is missing."""
+        status = read_status(self.engine, window, path)
+        return status.changed_at if status else None
 
 
 def connect_all(urls: Sequence[str], stack: contextlib.ExitStack, logins: Logins | None = None) -> dict[str, Engine]:

@@ -17,6 +17,7 @@ from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.state.history import History
 from rosterd_ctl.transfer.files import ship
 from rosterd_ctl.transfer.folders import prepare_folders
+from rosterd_ctl.transfer.host_paths import create_paths
 from rosterd_ctl.transfer.preflight import require_creatable
 
 SENT_IMAGES: Final = "rosterd.invalid/sent"
@@ -35,6 +36,7 @@ class Artifacts:
         self._project, self.hosts, self.local = project, hosts, local
         self.built: Mapping[str, str] = {}
         self.archives: dict[str, bytes] = {}
+        self._users: dict[tuple[str, str], tuple[int, int]] = {}
 
     def require(self, definitions: Definitions, services: Sequence[Service]) -> None:
         """Raises Refused if anything that these services need is lost, or if their containers cannot be created."""
@@ -46,7 +48,11 @@ class Artifacts:
 
     def user_of(self, service: Service) -> tuple[int, int]:
         """Return the uid and gid with which a service runs."""
-        return images.ids_of_user(*self._find_image(service.image), service.definition.get("user", ""))
+        user = service.definition.get("user", "")
+        key = (service.image.fingerprint, user)
+        if key not in self._users:
+            self._users[key] = images.ids_of_user(*self._find_image(service.image), user)
+        return self._users[key]
 
     def send(self, definitions: Definitions, services: Sequence[Service]) -> None:
         """Give the hosts all that new containers of these services need."""
@@ -73,6 +79,7 @@ class Artifacts:
             for state, mount in self._files_of(definitions, service):
                 ship(hosts[state.name], self._project, service, mount, self._find_files(mount))
         prepare_folders(definitions, services, self.hosts)
+        create_paths(definitions, services, self.hosts, self.user_of)
 
     def prune(self, history: History, locks: Sequence[Lock]) -> None:
         """Remove the images and files to which no rollback can return."""

@@ -22,6 +22,7 @@ from requests import Response
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.remote.engine import files_in
 from rosterd_ctl.remote.running import ONE_OFF, PROJECT, SERVICE
+from tests.simulation.releases.container_files import changes_response, status_response
 from tests.simulation.releases.helpers import run_helper
 
 LIFE_S = 2.0
@@ -67,6 +68,8 @@ class Container:
     entrypoint: tuple = ()
     binds: tuple = ()
     output: str = ""
+    files: dict = field(default_factory=dict)
+    """When it has written each file outside its mounts."""
 
     @property
     def project(self):
@@ -270,6 +273,7 @@ class Docker:
             "Id": container.id,
             "Name": f"/{container.name}",
             "Image": container.image["Id"],
+            "Created": _stamp(container.started_at),
             "RestartCount": container.restarts,
             "Config": {"Labels": container.labels, "Env": environment},
             "HostConfig": {"RestartPolicy": {"Name": container.policy, "MaximumRetryCount": 0}},
@@ -351,16 +355,17 @@ class Docker:
         return f"{stamp}this is {container.version}\n".encode()
 
     def get(self, url, **_options):
-        """Only for a log, which comes in frames."""
+        """Only for a container's changes, and for its log, which comes in frames."""
+        if url.endswith("/changes"):
+            return changes_response(self._find(url.split("/")[-2]).files)
         line, response = self.logs(url.split("/")[-2], timestamps=True), Response()
         response.status_code, response.raw = 200, io.BytesIO(b"\1\0\0\0" + len(line).to_bytes(4) + line)
         return response
 
-    def head(self, _url, **_options):
-        """Only for a file of a container's own, of which there are none."""
-        response = Response()
-        response.status_code = 404
-        return response
+    def head(self, url, params, **_options):
+        """Only for a file of a container's own."""
+        container = self._containers.get(url.split("/")[-2])
+        return status_response(container.files if container else {}, params["path"])
 
     def read(self, window, path):
         file = self.path_of(path)
