@@ -5,7 +5,7 @@
 3. `put_in`: end the drain, and wait until they are back. If real requests show that they are worse than the other
    servers, drain them again at once.
 
-`rosterd-deploy` has new containers beside the old ones instead, and is rosterd/releases/deploy.py.
+`rosterd-deploy` has new containers beside the old ones instead, and is rosterd/releases/deploy.
 """
 
 from __future__ import annotations

@@ -35,7 +35,7 @@ REFERENCE = ("rosterd/cli/commands.py", "rosterd/settings/", "rosterd/services/r
 """The manual is generated from their descriptions."""
 NO_COUNTERPART = {
     "rosterd/api/server_remedies.py": {"docker compose logs registrar", "docker ps --all", "docker logs"},  # sidecars
-    "rosterd/releases/deploy.py": {"rosterd roll"},
+    "rosterd/releases/deploy/preparing.py": {"rosterd roll"},
     "rosterd/serf/keys.py": {"rosterd init"},
     "rosterd_node/container.py": {"docker rm"},
     "rosterd_node/hosts/runner.py": {"docker save", "docker load"},

@@ -8,6 +8,7 @@ from functools import partial
 from itertools import count
 
 from rosterd.releases.deploy import LOOK, Deploy, DeployStep, Facts, advance, paths_to_try
+from rosterd.releases.deploy.transitions import next_steps
 from rosterd.releases.deploy_state import OF_PROJECT, answer_for, first_state, state_in
 from rosterd.releases.findings import Notes, Worse
 from rosterd.releases.rehearsal import Tried
@@ -231,6 +232,7 @@ class Balancer:
             engines = replace(report.engines, is_interrupted=report.engines.is_interrupted or driver.is_cancelled)
             before = driver.deploy
             decision = advance(before, replace(self._facts(before, engines), are_engines_fresh=is_fresh))
+            assert decision.deploy.step in next_steps(before)
             driver.deploy, is_fresh = decision.deploy, False
             for text in decision.messages:
                 pipe.write(line_of(Progress(report.site, text)).decode())

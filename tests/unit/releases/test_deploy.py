@@ -15,15 +15,15 @@ from rosterd.releases.deploy import (
     DONE,
     FAILED,
     LOOK,
-    PAGE_LOAD_S,
     REFUSED,
-    SETTLE_S,
     DeployStep,
     Facts,
     Options,
     advance,
     begin,
 )
+from rosterd.releases.deploy.limits import PAGE_LOAD_S, SETTLE_S
+from rosterd.releases.deploy.transitions import next_steps
 from rosterd.releases.deploy_state import OF_PROJECT
 from rosterd.releases.findings import Notes, Outcome, Worse
 from rosterd.releases.rehearsal import Tried
@@ -147,6 +147,7 @@ class Run:
     def step(self):
         world, facts = self.world, self.facts()
         decision = advance(self.deploy, facts)
+        assert decision.deploy.step in next_steps(self.deploy)
         self.deploy, self.exit_code, self.has_failed = decision.deploy, decision.exit_code, False
         self.messages += messages_of(decision)
         world.now += 1
