@@ -1,5 +1,7 @@
 """Puts rendered configurations into effect: writes HAProxy's file, reloads HAProxy, and handles what fails.
 
+`debounced_reload` decides when a reload starts.
+
 HAProxy must be able to restart from the file at any moment. So the file follows runtime changes, and never gets a
 configuration that HAProxy is known to fail with.
 
@@ -14,7 +16,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from typing import Any, TypeVar
 
 import structlog
@@ -39,41 +40,20 @@ from rosterd.model.fingerprint import Generation, of_desired
 from rosterd.proxy.config_text.diagnostics import KnownWarnings, explain
 from rosterd.proxy.installer import Applied, Installer
 from rosterd.proxy.referenced_files.references import without_copies
+from rosterd.reconcile.debounced_reload import DebouncedReload, DebounceTimes, Job
 from rosterd.reconcile.journal import added_lines, removed_lines, shown_reasons
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.state import LastReload
 from rosterd.settings import ReloadSettings
-from rosterd.system.process import free_memory_ratio
-from rosterd.system.timing import Debounce, DebounceTimes, backoff
+from rosterd.system.timing import backoff
 from rosterd.telemetry.metrics import Metrics
 
 log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 
-POSTPONE_S = 0.25
-"""How often a postponed reload checks whether old workers have exited."""
-
-SHORT_OF_MEMORY_S = 30.0
-"""How long the newest old worker has to finish its requests before a reload ends it for lack of memory."""
-
-
 _FOR_FILES = frozenset({ReasonKind.FILE, ReasonKind.REQUESTED})
 """The reasons of a reload that changes no line of the configuration."""
-
-
-class _Job(Debounce):
-    """A debounced reload or file write, which a back-off may delay further."""
-
-    def __init__(self, now: float) -> None:
-        super().__init__(DebounceTimes(0.0, 0.0, 0.0))
-        self.target: Desired | None = None
-        self.not_before = now
-
-    @property
-    def runs_at(self) -> float | None:
-        due_at = self.due_at
-        return None if due_at is None else max(due_at, self.not_before)
 
 
 class ConfigUpdater:
@@ -104,16 +84,14 @@ class ConfigUpdater:
         """Contents of the file, and a desired state that was found to render to them."""
         self._last_read: tuple[str | None, str | None] = None, None
         """Contents of the file, and the same without copies of referenced files."""
-        self._write = _Job(clock())
+        self._write = Job(clock())
         self._background: asyncio.Task[None] | None = None
         """The only file operation in progress. Kept until it is awaited, so that its exception reaches the loop."""
         self._is_writing = False
 
         self.reloads = 0
         self.reloads_failed = 0
-        self.last_reload: LastReload | None = None
-        self._reload = _Job(clock())
-        self._is_postponed = False
+        self._reload = DebouncedReload(installer, lambda: self._limits, metrics, clock)
         self._has_checked_ahead = False
 
         self._validated: ConfigRevision | None = None
@@ -132,7 +110,7 @@ class ConfigUpdater:
         """When the next reload, write or retry is due. An overdue write or retry waits for a plan, not for a time."""
         now = self._clock()
         times = [at for at in (self._write.runs_at, self._rollout.retry_at) if at is not None and at > now]
-        if (reload_at := self._reload.runs_at) is not None:
+        if (reload_at := self._reload.job.runs_at) is not None:
             times.append(reload_at)
         return min(times, default=None)
 
@@ -267,7 +245,7 @@ class ConfigUpdater:
 
     def _on_file_current(self, desired: Desired) -> None:
         self._note_installed(desired)
-        if self.error and self._reload.target is None:
+        if self.error and self._reload.job.target is None:
             self.error = ""
             self._backoff = self._new_backoff()
 
@@ -295,27 +273,22 @@ class ConfigUpdater:
 
     # --- reloads ---------------------------------------------------------------------------------------------------
 
+    @property
+    def last_reload(self) -> LastReload | None:
+        return self._reload.last
+
     def request_reload(self, desired: Desired, *, at_once: bool = False, quiet_s: float = 0.0) -> None:
-        """`quiet_s` is how long nothing has changed already, which counts toward the debounce."""
-        job, limits = self._reload, self._limits
-        job.pace = DebounceTimes(limits.debounce_s, limits.max_delay_s, limits.min_interval_s)
-        if job.due_at is None:
+        if self._reload.job.due_at is None:
             self._has_checked_ahead = False
-        if at_once:
-            job.request_now(self._clock())
-        elif desired != job.target:
-            job.request(self._clock() - quiet_s)
-        job.target = desired
+        self._reload.request(desired, at_once=at_once, quiet_s=quiet_s)
 
     def cancel_reload(self) -> None:
-        self._set_postponed(False)
         self._reload.cancel()
-        self._reload.target = None
 
     def check_ahead(self, outcome: Outcome) -> None:
         """Run `haproxy -c` while the reload waits. Only once for each reload: a burst would outdate each check."""
-        runs_at = self._reload.runs_at
-        if runs_at is None or self._has_checked_ahead or self._is_postponed or self._background is not None:
+        runs_at = self._reload.job.runs_at
+        if runs_at is None or self._has_checked_ahead or self._reload.is_postponed or self._background is not None:
             return
         if self._installer.can_check_ahead(outcome.text, runs_at - self._clock()):
             self._has_checked_ahead = True
@@ -329,19 +302,10 @@ class ConfigUpdater:
 
     async def ready_to_reload(self, plan: Reload) -> bool:
         """Return whether the requested reload can start now. Only then wait for a write: until then, changes go on."""
-        runs_at = self._reload.runs_at
-        if runs_at is None or runs_at > self._clock():
+        if not await self._reload.is_ready(plan):
             return False
-        try:
-            if not self._ends_oldest():
-                await self._installer.ready_processes(self._max_old_workers())
-        except ReloadPostponed as error:
-            self._postpone(plan, error)
-            return False
-        except ProxyError:
-            pass  # the reload runs into the same error, and reports it
-        if self._is_writing and self._reload.target is not None:
-            await self._installer.parse_ahead(self._reload.target.text)  # while `haproxy -c` runs
+        if self._is_writing and self._reload.job.target is not None:
+            await self._installer.parse_ahead(self._reload.job.target.text)  # while `haproxy -c` runs
         await self.wait_for_file()
         return True
 
@@ -352,19 +316,10 @@ class ConfigUpdater:
         """
         if plan.reasons[0].kind in _FOR_FILES:
             return await self._reload_for_files(outcome, plan)
-        installer, config, limit = self._installer, outcome.text, self._max_old_workers()
-        reload = installer.reload if detour is None else partial(installer.reload_by, detour)
-        action = reload(config, limit, ends_oldest=self._ends_oldest())
-        try:
-            applied = await self._attempt(action, outcome, plan)
-        except ReloadPostponed as error:
-            self._postpone(plan, error)
-            raise
-        self._set_postponed(False)
-        self._reload.fired(self._clock())
-        self._reload.target = None
+        applied = await self._attempt(self._reload.run(outcome.text, plan, detour), outcome, plan)
+        self._reload.finish()
         if applied is None:
-            self._record_reload(plan)
+            self._reload.record(plan, self._last_failure)
             return None
         return replace(applied, warnings=self._warnings.of_reload(applied.warnings))
 
@@ -378,31 +333,7 @@ class ConfigUpdater:
             self.reloads += 1
             self._rollout.note_effect()
             self._note_installed(outcome.desired)
-        self._record_reload(plan)
-
-    def _max_old_workers(self) -> int:
-        return 1 if free_memory_ratio() < self._limits.min_free_memory_ratio else self._limits.max_old_workers
-
-    def _ends_oldest(self) -> bool:
-        limits, last = self._limits, self.last_reload
-        if limits.on_worker_limit == "wait":
-            return False
-        is_recent = last is not None and self._clock() < last.at + SHORT_OF_MEMORY_S
-        return not (is_recent and free_memory_ratio() < limits.min_free_memory_ratio)
-
-    def _postpone(self, plan: Reload, error: ReloadPostponed) -> None:
-        if not self._is_postponed:
-            free = round(free_memory_ratio(), 3)
-            log.warning("reload.postponed", reasons=shown_reasons(plan), error=str(error), free_memory_ratio=free)
-        self._set_postponed(True)
-        self._reload.not_before = self._clock() + POSTPONE_S
-
-    def _set_postponed(self, is_postponed: bool) -> None:  # noqa: FBT001  the value itself
-        self._is_postponed = is_postponed
-        self._metrics.reload_postponed.set(is_postponed)
-
-    def _record_reload(self, plan: Reload) -> None:
-        self.last_reload = LastReload(self._clock(), tuple(shown_reasons(plan)), self._last_failure)
+        self._reload.record(plan, self._last_failure)
 
     def _count_failed_reload(self, plan: Reload | None) -> None:
         self.reloads_failed += 1
@@ -455,8 +386,8 @@ class ConfigUpdater:
         An automatic reload ends none. It also leaves half of the places free, or the next edit would end one for it.
         """
         if is_requested:
-            return self._max_old_workers(), self._ends_oldest()
-        return max(1, self._max_old_workers() // 2), False
+            return self._reload.max_old_workers(), self._reload.ends_oldest()
+        return max(1, self._reload.max_old_workers() // 2), False
 
     async def _reload_for_files(self, outcome: Outcome, plan: Reload) -> Applied | None:
         """Reload with the text that HAProxy runs. A failure is no fault of the revision, and starts no back-off."""
@@ -471,10 +402,10 @@ class ConfigUpdater:
             if not isinstance(error, ConfigRefused):
                 self._count_failed_reload(plan)
                 log.error("reload.failed", kind=type(error).__name__, error=str(error), reasons=shown_reasons(plan))
-            self._record_reload(plan)
+            self._reload.record(plan, self._last_failure)
             return None
         self._last_failure = ""
-        self._reload.fired(self._clock())
+        self._reload.job.fired(self._clock())
         return replace(applied, warnings=self._warnings.of_reload(applied.warnings))
 
     # --- candidates ------------------------------------------------------------------------------------------------
@@ -518,7 +449,7 @@ class ConfigUpdater:
         HAProxy pauses for two seconds when a reload cannot bind, and is restarted when a reload kills it.
         """
         if not self._was_refused:
-            self._reload.not_before = self._write.not_before = self._clock()
+            self._reload.job.not_before = self._write.not_before = self._clock()
             self._backoff = self._new_backoff()
 
     def on_template_error(self, revision: ConfigRevision, error: TemplateError) -> None:
@@ -529,7 +460,7 @@ class ConfigUpdater:
 
     def on_bug(self) -> None:
         self.cancel_reload()
-        self._reload.not_before = self._write.not_before = self._clock() + next(self._backoff)
+        self._reload.job.not_before = self._write.not_before = self._clock() + next(self._backoff)
 
     async def _attempt(self, action: Awaitable[T], outcome: Outcome, plan: Reload | None = None) -> T | None:
         """Await a reload, or without a `plan` a file operation. On failure, handle it and return None."""
@@ -586,8 +517,8 @@ class ConfigUpdater:
             self.error = str(error)
             self._job_of(plan).not_before = self._clock() + wait_s
 
-    def _job_of(self, plan: Reload | None) -> _Job:
-        return self._write if plan is None else self._reload
+    def _job_of(self, plan: Reload | None) -> Job:
+        return self._write if plan is None else self._reload.job
 
     def _new_backoff(self) -> Iterator[float]:
         return backoff(self._limits.backoff_first_s, self._limits.backoff_max_s, self._jitter)

@@ -23,7 +23,7 @@ from rosterd.proxy.referenced_files.watch import FileWatch
 from rosterd.proxy.runtime_api.worker import SHOW_INFO, max_age_s
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.config_updater import ConfigUpdater
-from rosterd.system.timing import Debounce, DebounceTimes
+from rosterd.reconcile.debounced_reload import Debounce, DebounceTimes
 
 PACE: Final = DebounceTimes(debounce_s=1.5, max_delay_s=5.0, min_interval_s=60.0)
 """The first two let a file that is rewritten each second be known as such before its first reload."""

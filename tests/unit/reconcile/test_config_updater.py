@@ -26,7 +26,8 @@ from rosterd.model import Reason, ReasonKind, Reload
 from rosterd.policy import PolicyInput
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.installer import Installer
-from rosterd.reconcile.config_updater import POSTPONE_S, ConfigUpdater
+from rosterd.reconcile.config_updater import ConfigUpdater
+from rosterd.reconcile.debounced_reload import POSTPONE_S
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.state import LastReload
 from rosterd.settings import Settings
