@@ -5,13 +5,22 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from rosterd.model.layered import changed_keys, with_changes
 from rosterd.model.running import Running, RunningServer
 from rosterd.model.server import ServerKey
 
 _Backends: TypeAlias = Mapping[str, Mapping[str, RunningServer]]
+
+
+class _Filtered(NamedTuple):
+    """The last observation, and what was derived from it."""
+
+    static: frozenset[ServerKey]
+    static_by_service: Mapping[str, list[str]]
+    observed: _Backends
+    of_members: _Backends
 
 
 class MembersOnly:
@@ -21,25 +30,25 @@ class MembersOnly:
     """
 
     def __init__(self) -> None:
-        self._last: tuple[frozenset[ServerKey], Mapping[str, list[str]], _Backends, _Backends] = frozenset(), {}, {}, {}
+        self._last = _Filtered(static=frozenset(), static_by_service={}, observed={}, of_members={})
 
     def of(self, running: Running, static: Iterable[ServerKey]) -> Running:
         if not (keys := frozenset(static)):
             return running
-        last_keys, names, last_backends, last = self._last
-        if keys is last_keys and running.backends is last_backends:
-            return replace(running, backends=last)
-        backends, found = running.backends, dict(last)
-        changed = changed_keys(last_backends, backends)
-        if keys is not last_keys and keys != last_keys:
-            changed |= {service for service, _ in keys ^ last_keys}
-            names = defaultdict(list)
+        last, observed = self._last, running.backends
+        if keys is last.static and observed is last.observed:
+            return replace(running, backends=last.of_members)
+        static_by_service, of_members = last.static_by_service, dict(last.of_members)
+        changed = changed_keys(last.observed, observed)
+        if keys is not last.static and keys != last.static:
+            changed |= {service for service, _ in keys ^ last.static}
+            static_by_service = defaultdict(list)
             for service, name in keys:
-                names[service].append(name)
+                static_by_service[service].append(name)
         for service in changed:
-            if service in backends:
-                found[service] = with_changes(backends[service], {}, names.get(service, ()))
+            if service in observed:
+                of_members[service] = with_changes(observed[service], {}, static_by_service.get(service, ()))
             else:
-                found.pop(service, None)
-        self._last = keys, names, backends, found
-        return replace(running, backends=found)
+                of_members.pop(service, None)
+        self._last = _Filtered(keys, static_by_service, observed, of_members)
+        return replace(running, backends=of_members)
