@@ -39,7 +39,7 @@ from demo.local.plain_path import plain
 from demo.local.processes import executables_of, kill_processes, processes_of, signal_process
 from demo.local.programs import find_program, require_node_programs
 from demo.local.run_directory import RunDirectory
-from demo.waiting import WaitedInVainError, wait_until
+from demo.waiting import WaitedInVainError, ask_until
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -234,7 +234,7 @@ class LocalCluster:
         elif processes:  # supervisord has ended, and without it the other processes cannot be stopped in order
             self.kill(node)
         try:
-            took = await wait_until(lambda: not self.is_running(node), STOP_DEADLINE_S, f"{node.name} to stop")
+            took = await ask_until(lambda: not self.is_running(node), STOP_DEADLINE_S, f"{node.name} to stop")
         except WaitedInVainError as late:
             self.kill(node)
             raise ClusterError(f"{late}; killed what was left of it") from None

@@ -13,7 +13,7 @@ from demo.local.cluster import LocalCluster
 from demo.local.commands import rosterd_command, run
 from demo.traffic.haproxy_view import HAProxyUnreadableError, read_servers
 from demo.traffic.load import LoadPlan, failures
-from demo.waiting import ask_until, wait_until
+from demo.waiting import ask_until
 from testbed.load import PATIENT_S, load_in_a_task
 from tests.support.supervised_cluster import supervised_cluster
 
@@ -47,7 +47,7 @@ async def clients(cluster: LocalCluster) -> AsyncIterator[None]:
 
     await ask_until(all_are_up, WITHIN_S, "all nodes")
     async with load_in_a_task(LoadPlan(balancers[0].address, cluster.ports.http, timeout_s=PATIENT_S)) as load:
-        await wait_until(lambda: len(load.samples) > 20, WITHIN_S, "requests")
+        await ask_until(lambda: len(load.samples) > 20, WITHIN_S, "requests")
         yield
     failed = failures(load.samples, 0.0, float("inf"))
     sys.stdout.write(f"{len(load.samples)} requests, failed: {failed or 0}\n")

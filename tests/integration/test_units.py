@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from demo.local.programs import find_program
-from demo.waiting import wait_until
+from demo.waiting import ask_until
 from testbed.loopback import free_address, free_port
 from tests.support.packages import TREE
 
@@ -66,7 +66,7 @@ async def test_agent_with_the_installed_settings_is_a_balancer_and_leaves_on_sig
 
     agent = await asyncio.create_subprocess_exec(serf, "agent", f"-config-dir={tmp_path}", stdout=subprocess.PIPE)
     try:
-        await wait_until(lambda: "role=balancer" in members(), WITHIN_S, "the agent to answer")
+        await ask_until(lambda: "role=balancer" in members(), WITHIN_S, "the agent to answer")
         agent.send_signal(signal.SIGINT)
         async with asyncio.timeout(WITHIN_S):
             output, _ = await agent.communicate()

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from demo.local.cluster import HOME
 from demo.traffic.client import get
-from demo.waiting import wait_until
+from demo.waiting import ask_until
 from testbed.loopback import free_address, free_port
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ async def running(address: str, port: int) -> AsyncIterator[subprocess.Popen[byt
     """Run an app that listens, and kill it at the end."""
     with spawn(environment(address, port)) as process:
         try:
-            await wait_until(lambda: listens(address, port), TIMEOUT_S, "the app to listen")
+            await ask_until(lambda: listens(address, port), TIMEOUT_S, "the app to listen")
             yield process
         finally:
             process.kill()
@@ -82,10 +82,10 @@ async def test_sigterm_finishes_running_requests_and_exits_0() -> None:
         await asyncio.sleep(1.0)  # the app has the request
         process.send_signal(signal.SIGTERM)
 
-        await wait_until(lambda: not listens(address, port), TIMEOUT_S, "the app to stop listening")
+        await ask_until(lambda: not listens(address, port), TIMEOUT_S, "the app to stop listening")
         assert not slow.done()
         answer = await slow
-        await wait_until(lambda: process.poll() is not None, TIMEOUT_S, "the app to end")
+        await ask_until(lambda: process.poll() is not None, TIMEOUT_S, "the app to end")
 
     assert (answer.status, answer.headers["x-backend-ip"]) == (200, address)
     assert process.returncode == 0

@@ -13,7 +13,7 @@ import pytest
 from demo.local.cluster import LocalCluster, Node
 from demo.local.processes import processes_of, signal_process
 from demo.traffic.client import NoAnswerError, get, get_object
-from demo.waiting import ask_until, wait_until
+from demo.waiting import ask_until
 from tests.support.supervised_cluster import supervised_cluster
 
 if TYPE_CHECKING:
@@ -106,7 +106,7 @@ async def test_access_log_has_each_request_with_its_server(cluster: LocalCluster
     """The balancer's own syslog receiver writes it."""
     balancer = cluster.node("balancer")
     access = balancer.logs / "access.log"
-    await wait_until(lambda: '"GET / HTTP/1.1"' in access.read_text(), TIMEOUT_S, "a request in the log")
+    await ask_until(lambda: '"GET / HTTP/1.1"' in access.read_text(), TIMEOUT_S, "a request in the log")
 
     expected = re.compile(r"\S+Z haproxy\[\d+\]: 127\.0\.0\.1:\d+ .* nodes/web1-\w+ .* 200 .*")
     assert any(expected.fullmatch(line) for line in access.read_text().splitlines())
@@ -117,7 +117,7 @@ async def test_stop_ends_the_processes_of_a_killed_supervisord(cluster: LocalClu
     web = cluster.node("web1")
     session = json.loads((web.directory / "node.json").read_text())["session"]
     signal_process(session, signal.SIGKILL)
-    await wait_until(lambda: session not in processes_of(session, web.directory), TIMEOUT_S, "supervisord to die")
+    await ask_until(lambda: session not in processes_of(session, web.directory), TIMEOUT_S, "supervisord to die")
 
     assert cluster.is_running(web)
     assert await cluster.stop(web) < 5.0

@@ -18,7 +18,7 @@ from demo.local.cluster import LocalCluster, Node
 from demo.local.processes import processes_of
 from demo.traffic.haproxy_view import HAProxyUnreadableError, ServerView, read_servers
 from demo.traffic.load import Load, LoadPlan, failures, first_answer, last_answer
-from demo.waiting import ask_until, wait_until
+from demo.waiting import ask_until
 from rosterd.cli.queries import ACTS
 from testbed.load import PATIENT_S, load_in_a_task
 from tests.support.supervised_cluster import supervised_cluster
@@ -78,7 +78,7 @@ async def seen(cluster: LocalCluster, node: str, *, up: bool, weight: int | None
 async def load_on(balancer: Node, cluster: LocalCluster) -> AsyncIterator[Load]:
     """Send requests meanwhile, and fail if a request failed."""
     async with load_in_a_task(LoadPlan(balancer.address, cluster.ports.http, timeout_s=PATIENT_S)) as load:
-        await wait_until(lambda: len(load.samples) > 20, TIMEOUT_S, "requests")
+        await ask_until(lambda: len(load.samples) > 20, TIMEOUT_S, "requests")
         yield load
     assert failures(load.samples, 0.0, float("inf")) == ()
 
@@ -90,14 +90,14 @@ async def gets_nothing(load: Load, node: Node) -> None:
     def later() -> list[Sample]:
         return [sample for sample in load.samples if sample.sent > now]
 
-    await wait_until(lambda: len(later()) > 40, TIMEOUT_S, "more requests")
+    await ask_until(lambda: len(later()) > 40, TIMEOUT_S, "more requests")
     assert last_answer(later(), node.address) is None
 
 
 async def gets_some(load: Load, node: Node) -> None:
     """Wait until a node answers a new request."""
     now = asyncio.get_running_loop().time()
-    await wait_until(lambda: first_answer(load.samples, node.address, now) is not None, TIMEOUT_S, f"{node.name}")
+    await ask_until(lambda: first_answer(load.samples, node.address, now) is not None, TIMEOUT_S, f"{node.name}")
 
 
 async def states(cluster: LocalCluster, node: str) -> dict[str, str]:
@@ -196,7 +196,7 @@ async def test_last_server_that_answers_is_drained_only_with_force(cluster: Loca
         assert {*(await states(cluster, "web1")).values(), *(await states(cluster, "web2")).values()} == {""}
         fine(await cluster.rosterd(balancer, "drain", "--force", "web1", "web2"))
         now = asyncio.get_running_loop().time()
-        await wait_until(lambda: len([each for each in load.samples if each.sent > now]) > 40, TIMEOUT_S, "requests")
+        await ask_until(lambda: len([each for each in load.samples if each.sent > now]) > 40, TIMEOUT_S, "requests")
 
 
 NOTE_DRAINED = """

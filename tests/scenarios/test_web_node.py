@@ -12,7 +12,7 @@ import pytest
 from demo.local.cluster import Kind, LocalCluster, Node
 from demo.local.processes import signal_process
 from demo.traffic.client import NoAnswerError, get
-from demo.waiting import ask_until, wait_until
+from demo.waiting import ask_until
 from tests.support.supervised_cluster import supervised_cluster
 
 if TYPE_CHECKING:
@@ -89,7 +89,7 @@ async def test_stop_leaves_the_cluster_before_the_app_finishes_its_requests(clus
     await wait_for_members(cluster, witness, {"web1": "alive", "web2": "alive"})
     # Serf loses a leave that is requested while it still tries to join: other agents see `failed` then.
     log = leaver.logs / "serf.log"
-    await wait_until(lambda: "Join completed" in log.read_text(), TIMEOUT_S, "web1 to have joined")
+    await ask_until(lambda: "Join completed" in log.read_text(), TIMEOUT_S, "web1 to have joined")
     await answers(cluster, leaver)
     await _slow_down(cluster, leaver, 5000)
     slow = asyncio.create_task(get(leaver.address, cluster.ports.service, "/", TIMEOUT_S))

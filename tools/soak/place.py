@@ -21,7 +21,7 @@ from demo.local.cluster import ClusterError, Kind, LocalCluster, Node
 from demo.local.processes import signal_process
 from demo.local.run_directory import RunDirectory
 from demo.traffic.client import get_object
-from demo.waiting import WaitedInVainError
+from demo.waiting import WaitedInVainError, ask_until
 from rosterd.errors import ProxyError
 from rosterd.model.members_only import MembersOnly
 from rosterd.model.running import WAIT_SERVER
@@ -269,11 +269,7 @@ class Place:
         Raises:
             WaitedInVainError: the condition did not hold in time.
         """
-        give_up_at = self.now() + within
-        while not await condition():
-            if self.now() > give_up_at:
-                raise WaitedInVainError(f"waited {within:g} s for {what}")
-            await asyncio.sleep(_POLL_S)
+        await ask_until(condition, within, what, _POLL_S)
 
     async def cluster_problems(self, since: float | None) -> list[str]:
         """Return the current problems.

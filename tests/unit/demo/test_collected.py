@@ -21,7 +21,7 @@ from demo.logs.collected import (
     parse_collector,
 )
 from demo.logs.lines import FOLLOW_S
-from demo.waiting import wait_until
+from demo.waiting import ask_until
 
 LARGEST_PAST = 2000
 WITHIN_S = 10.0
@@ -91,7 +91,7 @@ class Collected:
             self.came += self.look()
             return len(self.came) >= len(texts)
 
-        await wait_until(is_all, WITHIN_S, "the lines")
+        await ask_until(is_all, WITHIN_S, "the lines")
         assert self.came == list(texts)
 
 
@@ -162,7 +162,7 @@ async def test_collector_is_followed_again_after_a_restart(collected: Collected)
 
     collected.is_there = False
     os.killpg(int(collected.process_id.read_text()), signal.SIGKILL)
-    await wait_until(lambda: not collected.look() and bool(collected.notices), WITHIN_S, "the report of the end")
+    await ask_until(lambda: not collected.look() and bool(collected.notices), WITHIN_S, "the report of the end")
     assert collected.look() == []
     assert collected.follower.pause_s == LOOK_AGAIN_S
 
