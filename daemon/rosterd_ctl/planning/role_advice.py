@@ -10,7 +10,7 @@ from rosterd_ctl.planning import roles
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.project import guesses, units
 from rosterd_ctl.project.kinds import has_route
-from rosterd_ctl.project.model import APP, Kind, Project, Service
+from rosterd_ctl.project.model import Kind, Project, Service
 from rosterd_ctl.state.history import History
 
 
@@ -123,7 +123,7 @@ def _may_be_downgraded(project: Project, service: Service) -> bool:
     """Return whether a rollback would run a third party's older program on its own files, unasked."""
     if service.kind not in (Kind.SITE, Kind.WORKER) or service.declared_kind or service.image.is_built:
         return False
-    return bool(guesses.own_folder(project, service))
+    return guesses.has_own_volume(project, service)
 
 
 def _how_to_declare(project: Project) -> str:
@@ -140,18 +140,20 @@ def _how_to_declare(project: Project) -> str:
 
 
 def _downgrade_warnings(project: Project, created: Sequence[Service], history: History) -> Iterator[str]:
-    """Yield a warning for each service that a rollback gives an older pulled image on its own volume."""
+    """Yield a warning for each service that a rollback gives an older pulled image on its own volume.
+
+    All have one text, so that a plan prints one line.
+    """
     for service in created:
         newest = history.project_with(service.name)
         if newest is None or not _may_be_downgraded(project, service):
             continue
         released = newest.services[service.name]
         if not released.declared_kind and _gets_older_image(service, history):
-            kind = APP if units.sites_of(project, service) else service.kind
             yield (
-                f"{service.name}: it gets an older image, which may not read what the newer one has written to "
-                f"{guesses.own_folder(project, service)}. If it is a store, list it as data. If that is safe, "
-                f"give it `x-rosterd: {{kind: {kind}}}` with your next release"
+                f"{service.name}: an older image may not read what the newer one has written to its volume. List a "
+                "store as data. For any other service, this warning ends with the next release that states its kind, "
+                "as in `x-rosterd: {kind: site}`"
             )
 
 

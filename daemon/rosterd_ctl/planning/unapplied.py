@@ -40,10 +40,16 @@ def skipped_migrations(project: Project, inactive: Document, history: History) -
         is_declared = isinstance(keys, dict) and keys.get("kind") == Kind.MIGRATION
         is_awaited = any(service.needs.get(name) == COMPLETED for service in project.services.values())
         has_migrated = released is not None and released.services[name].kind is Kind.MIGRATION
-        if is_declared or is_awaited or has_migrated:
+        if is_declared or has_migrated or (is_awaited and not _is_of_unused_feature(definition, inactive)):
             profile = definition["profiles"][0]
             notes[name] = f"the migration {name} is skipped, since its profile is not on: give `--profile {profile}`"
     return notes
+
+
+def _is_of_unused_feature(migration: Document, inactive: Document) -> bool:
+    """Return whether a migration's profile also has a service that would keep running."""
+    lasting = [service for service in inactive.values() if service.get("restart") in ("always", "unless-stopped")]
+    return any(set(service["profiles"]) & set(migration["profiles"]) for service in lasting)
 
 
 def edits_before_restart(restarted: Sequence[Service], config: Document) -> Iterator[str]:

@@ -3,7 +3,7 @@
 | question | function |
 |---|---|
 | which services would `x-rosterd.data` list? | `guess_data`, less those that `promote_apps` takes out |
-| is that guess wrong? | `doubtful_data`, `may_be_app` and `may_be_store` |
+| is that guess wrong? | `doubtful_data`, `may_be_app`, `may_be_store` and `has_own_volume` |
 | does the list lack a database? | `database_signs` |
 | is it the app behind a site? | `sites_in_front` |
 | does it pass requests on to another service? | `may_proxy` |
@@ -24,6 +24,7 @@ from typing import Final
 from rosterd_ctl.project.model import APP, COMPLETED, Document, Kind, Mount, Project, Service, Storage
 
 _SOCKET_PATH: Final = re.compile(r"^(/var)?/run(/|$)|^/tmp$|sock(et)?s?$")
+_CACHE_OR_LOG: Final = re.compile(r"(/\.?cache|^/var/log)(/|$)")
 _WORKER_NAME: Final = re.compile(r"(?<![a-z])(worker|celery|sidekiq|queue|cron|scheduler|beat|backup)", re.IGNORECASE)
 _JOB_NAME: Final = re.compile(r"(?<![a-z])(init|setup|migrat|seed|collectstatic)", re.IGNORECASE)
 _RESTARTS_ALWAYS: Final = ("always", "unless-stopped", "any")
@@ -120,14 +121,15 @@ def may_be_store(project: Project, site: Service) -> bool:
     return has_clients and bool(_written_mounts(site)) and not _uses_database(project, site)
 
 
-def own_folder(project: Project, service: Service) -> str:
-    """Return a folder that a service writes; empty if it has none but those of other programs that it uses."""
+def has_own_volume(project: Project, service: Service) -> bool:
+    """Return whether a service writes more than caches, logs, and the volumes of other programs that it uses."""
     used = [other for name, other in project.services.items() if service.uses(name)]
     theirs = set()
     for other in used:
         if other.image.fingerprint != service.image.fingerprint and other.kind is not Kind.MIGRATION:
             theirs |= {mount.store for mount in _written_mounts(other) if mount.source}
-    return next((mount.target for mount in _written_mounts(service) if mount.store not in theirs), "")
+    own = [mount for mount in _written_mounts(service) if mount.store not in theirs]
+    return any(not _CACHE_OR_LOG.search(mount.target) for mount in own)
 
 
 def _uses_database(project: Project, service: Service) -> bool:

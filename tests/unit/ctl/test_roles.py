@@ -234,10 +234,12 @@ def test_rollback_warns_of_an_older_pulled_image_on_its_own_volume_despite_a_lis
     assert [warning.split()[0] for warning in rollback(world, 1).warnings] == ["minio:"]
 
 
-@pytest.mark.parametrize("reason", ["built", "kind", "volume of its app"])
+@pytest.mark.parametrize("reason", ["built", "kind", "cache", "volume of its app"])
 def test_rollback_has_no_warning_where_the_older_image_is_meant(world, store, reason):
     world.data = ["db"]
     world.images["minio"] = replace(world.images["minio"], is_built=reason == "built")
+    if reason == "cache":
+        store["volumes"] = [volume("media", "/var/cache/nginx")]
     if reason == "volume of its app":
         world.services["worker"]["volumes"] = store["volumes"]
         store["depends_on"] = {"worker": STARTED}

@@ -46,6 +46,8 @@ def test_migration_of_another_profile_is_named_each_time(world, sign):
     assert ["migrate" in note and "--profile tools" in note for note in plan.urgent_notes] == [True]
     assert any(note.endswith(": debug") for note in plan.notes)
     assert not world.plan(off_profile=off_profile, runs_migrations=False).urgent_notes
+    off_profile["analytics"] = {"profiles": ["tools"], "restart": "always"}
+    assert bool(world.plan(off_profile=off_profile).urgent_notes) is (sign != "awaited")
 
 
 def test_restart_names_the_edited_variables_without_their_values(world):
