@@ -2,7 +2,8 @@
 
 import pytest
 
-from rosterd.releases import deploy, switch
+from rosterd.releases import switch
+from rosterd.releases.deploy.paths import MAX_PATH
 from rosterd.services import permits
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning import limits
@@ -15,7 +16,7 @@ def names(count):
 
 def test_limits_are_those_of_the_daemon():
     own = limits.MAX_ROUTES, limits.MAX_REPLICAS, limits.MAX_TRIED_PATH
-    assert own == (permits.MAX_ROUTES, switch.MAX_REPLICAS, deploy.MAX_PATH)
+    assert own == (permits.MAX_ROUTES, switch.MAX_REPLICAS, MAX_PATH)
 
 
 @pytest.mark.parametrize(
