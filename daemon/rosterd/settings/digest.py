@@ -2,6 +2,8 @@
 
 It leaves out what may differ between machines: addresses, paths, capacities, zones and the proxies in front. Servers
 and rules have digests of their own. Every member can read it, so it covers no secret.
+
+tests/unit/settings/test_digest.py names the reason for each key that is left out, and fails for a key in neither list.
 """
 
 from __future__ import annotations
@@ -12,13 +14,13 @@ from rosterd.model.memo import once_for_each
 from rosterd.services.rule_digests import digest_of
 from rosterd.settings.schema import Settings
 
-_OF_PROXY: Final = {
+OF_PROXY: Final = {
     *("connect_timeout_s", "client_timeout_s", "server_timeout_s", "keep_alive_timeout_s", "drain_timeout_s"),
     *("hard_stop_after_s", "last_server_grace_s", "retry_on", "retries", "deploy_fallback", "check_after_401"),
     *("max_header_bytes", "max_headers", "unrouted", "forwarded_host"),
 }
-_OF_TLS: Final = {"min_version", "redirect", "hsts_max_age_s", "http3"}
-_OF_SERVICE: Final = {
+OF_TLS: Final = {"min_version", "redirect", "hsts_max_age_s", "http3"}
+OF_SERVICE: Final = {
     *("server_timeout_s", "max_server_timeout_s", "tunnel_timeout_s", "ack_timeout_s", "hard_stop_after_s"),
     *("wait_for_server_s", "retry_on", "retries", "balance", "sticky", "sticky_name", "slow_start_s"),
     *("mode", "protocol", "hosts", "paths", "strip_path", "compress", "canary_of", "canary_percent"),
@@ -32,14 +34,14 @@ _SECRET: Final = {"check": {"send", "path"}}
 def settings_digest(settings: Settings) -> str:
     services = []
     for service in (*settings.services, *settings.declared):
-        keys = service.model_dump(mode="json", include=_OF_SERVICE, exclude=_SECRET)
+        keys = service.model_dump(mode="json", include=OF_SERVICE, exclude=_SECRET)
         if not service.check.https:  # a balancer before 0.8.0 lacks the key, and checks alike
             del keys["check"]["https"]
         services.append(digest_of(keys))
     return digest_of(
         {
-            "proxy": settings.proxy.model_dump(mode="json", include=_OF_PROXY),
-            "tls": settings.tls.model_dump(mode="json", include=_OF_TLS),
+            "proxy": settings.proxy.model_dump(mode="json", include=OF_PROXY),
+            "tls": settings.tls.model_dump(mode="json", include=OF_TLS),
             "services": sorted(services),
         }
     )

@@ -2,7 +2,8 @@
 
 import pytest
 
-from rosterd.settings import Settings
+from rosterd.services.blocks import Block
+from rosterd.settings import ProxySettings, Settings, TlsSettings, digest
 from rosterd.settings.digest import settings_digest
 
 USUAL = {"services": [{"name": "app"}], "declared": [{"hosts": ["*"]}]}
@@ -23,3 +24,43 @@ USUAL = {"services": [{"name": "app"}], "declared": [{"hosts": ["*"]}]}
 def test_digest_covers_the_treatment_of_requests_and_no_machine_or_secret(change, differs):
     usual, changed = (settings_digest(Settings.model_validate(each)) for each in (USUAL, USUAL | change))
     assert (usual != changed) is differs
+
+
+def test_digest_is_that_of_the_release():
+    """From 0.7.0. A new key may count only where it is set."""
+    assert settings_digest(Settings.model_validate(USUAL)) == "15466376"
+
+
+LEFT_OUT_OF_SERVICE = {
+    "addresses, paths, capacities and zones": "bind static_servers server_tls maintenance_file server_maxconn "
+    "max_waiting max_services prefer spill_below spill_priority",
+    "shows in the digest of the servers": "match tags port weight min_servers max_servers",
+    "shows in the digest of the rules": "allow basic_auth_file rate_limit_per_s rate_limit_burst redirect_from "
+    "request_headers response_headers maintenance forward_auth auth_exempt_paths auth_exempt_methods "
+    "restore_prefix rules",
+    "only for the status": "degraded_ratio expected_up",
+}
+LEFT_OUT_OF_PROXY = {
+    "addresses, paths, users and capacities": "binary config_file template_file state_dir master_socket "
+    "runtime_socket user group chroot http_bind stats_bind runtime_bind syslog_socket error_503_file stderr_file "
+    "maxconn max_checks_per_s",
+    "the proxies in front": "trusted_proxies accept_proxy_protocol",
+    "how HAProxy is run": "access_log_format keep_counters apply_mode health_check_spread_s socket_timeout_s "
+    "validate_timeout_s reload_timeout_s observe_interval_s",
+}
+LEFT_OUT_OF_TLS = {
+    "addresses and paths": "certificates default_certificate bind public_port client_ca_file acme_challenge",
+}
+
+
+@pytest.mark.parametrize(
+    ("model", "covered", "left_out"),
+    [
+        (Block, digest.OF_SERVICE, LEFT_OUT_OF_SERVICE),
+        (ProxySettings, digest.OF_PROXY, LEFT_OUT_OF_PROXY),
+        (TlsSettings, digest.OF_TLS, LEFT_OUT_OF_TLS),
+    ],
+)
+def test_each_key_is_in_the_digest_or_has_a_reason(model, covered, left_out):
+    """A key that is forgotten makes different balancers look equal. A block has all keys of a service."""
+    assert sorted([*covered, *" ".join(left_out.values()).split()]) == sorted(model.model_fields)
