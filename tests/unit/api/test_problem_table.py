@@ -16,6 +16,7 @@ from rosterd.api.overview import overview_of
 from rosterd.api.problems.kinds import HELP_PAGE, KINDS, Kind
 from rosterd.api.problems.verdict import MAX_SHOWN, problems_of, severity_of, verdict_of
 from rosterd.api.wording import service_state
+from rosterd.settings import ServiceSettings
 from rosterd.telemetry.metrics import Metrics
 from testbed.markdown import Page
 from testbed.reports import at_work
@@ -66,9 +67,26 @@ def test_public_text_quotes_no_configuration() -> None:
     assert {each.kind.word: each.public_text for each in quoting} == {
         "edit rejected": "haproxy.cfg.j2",
         "file rejected": "a.map",
-        "apply failed": "",
+        "apply failed": "HAProxy's configuration",
         "not applied": "",
     }
+
+
+@pytest.mark.parametrize(
+    ("error", "file"),
+    [
+        ("services[0].port (/etc/a.toml): too low", "/etc/a.toml"),
+        ("HAProxy refuses: auth secret.cfg: no", "the settings or the template"),
+    ],
+)
+def test_rejected_edit_is_one_problem_whichever_file_it_names(error: str, file: str) -> None:
+    (problem,) = problems_of(status_with({"blueprint": {"error": error}}))
+    assert (problem.key, problem.public_text) == (("edit rejected", ""), file)
+
+
+def test_expected_number_below_the_minimum_is_refused() -> None:
+    with pytest.raises(ValueError, match="min_servers = 2"):
+        ServiceSettings(name="db", min_servers=2, expected_up=1)
 
 
 def test_passing_state_is_not_logged() -> None:

@@ -59,11 +59,7 @@ def test_every_trouble_of_a_status_has_a_remedy() -> None:
     }
     spilled["ejected"] = [{"server": "web-7", "error_ratio": 0.3, "for_s": 9.0}]
     found = [*problems_of(status), *problems_of(quiet(service("shop"))), *problems_of(quiet(spilled))]
-    assert {
-        trouble.kind.word: str(trouble.command)
-        for trouble in found
-        if trouble.subject and not trouble.kind.quotes_configuration
-    } == {
+    assert {trouble.kind.word: str(trouble.command) for trouble in found if trouble.subject} == {
         "displaced": "rosterd explain web-3",
         "barred": "rosterd explain lo",
         "damped": "rosterd explain web-4",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from rosterd.api import wording
@@ -19,7 +20,8 @@ OPEN_GOSSIP: Final = (
     "traffic: set encrypt_key for the agents, or policy.networks"
 )
 
-_LEADING_FILE = re.compile(r"[\w./-]+\.(?:toml|j2|cfg)(?=[:, ])")
+_LEADING_FILE = re.compile(r"(?:\S+ \()?(?P<file>[\w./-]+\.(?:toml|j2|cfg))[:,) ]")
+"""As in `FILE:3: ...` and `KEY (FILE): ...`."""
 
 
 def of_parts(status: schema.Facts) -> Iterator[Problem]:
@@ -61,19 +63,22 @@ def _lacks_members(service: schema.Service) -> bool:
 def of_configuration(status: schema.Facts) -> Iterator[Problem]:
     if error := status["blueprint"]["error"]:
         text = f"{error}; until this is corrected, no edit of settings or template applies"
-        yield _problem(kinds.EDIT_REJECTED, text, _file_in(error))
+        yield _failed_change(kinds.EDIT_REJECTED, text, "the settings or the template")
     if error := status["action_error"]:
-        yield _problem(kinds.ACTION_FAILED, error, _file_in(error))
+        yield _failed_change(kinds.ACTION_FAILED, error, "HAProxy's configuration")
     for reason in status["plan"].get("left", ()):
         yield _problem(kinds.NOT_APPLIED, reason["detail"])
     for row in status.get("rule_differences", ()):
         yield _problem(kinds.RULES_DIFFER, row["text"])
 
 
-def _file_in(error: str) -> str:
-    """Return the file with which an error begins, if any. A later name might be part of a quoted line."""
+def _failed_change(kind: Kind, error: str, default_file: str) -> Problem:
+    """Return the problem, with the file that begins its error. A later name might be part of a quoted line.
+
+    The file is not the subject, since the problem goes on when the next attempt fails in another one.
+    """
     found = _LEADING_FILE.match(error)
-    return found[0] if found else ""
+    return replace(_problem(kind, error), detail=found["file"] if found else default_file)
 
 
 def of_files(status: schema.Facts) -> Iterator[Problem]:

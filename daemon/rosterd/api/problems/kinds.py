@@ -66,7 +66,7 @@ class Problem:
     for_s: float | None = None
     """Its remaining time, if known."""
     detail: str = ""
-    """What the kind's headline needs beside the subject."""
+    """What the kind's headline or `public_text` needs beside the subject."""
     is_listed: bool = True
     """False if screens need no line for it, since the headline or the table of services says it."""
 
@@ -86,7 +86,7 @@ class Problem:
     @property
     def public_text(self) -> str:
         """What may be sent to another system."""
-        return self.subject if self.kind.quotes_configuration else self.text
+        return (self.subject or self.detail) if self.kind.quotes_configuration else self.text
 
     @property
     def command(self) -> advice.Command | None:
