@@ -55,7 +55,11 @@ def test_past_events_are_printed_in_order(balancer: Balancer) -> None:
     found = names(printed.stdout)
     assert found[0] == "daemon.started"
     assert found.index("member.joined") < found.index("servers.changed")
-    assert names(balancer.daemon.command("events", "--json", "-n", "2").stdout) == found[-2:]
+
+    def listed(*options: str) -> list[str]:
+        return names(balancer.daemon.command("events", "--json", *options).stdout)
+
+    balancer.until(lambda: listed("-n", "2") == listed()[-2:], "the newest two")  # a problem may end in between
     assert balancer.daemon.command("events", "-n", "0").returncode == 2
 
 

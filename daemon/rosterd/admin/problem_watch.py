@@ -17,6 +17,9 @@ from rosterd.system.event_loop import in_slices, pause
 
 log = structlog.get_logger(__name__)
 
+START_WITHIN_S: Final = 15.0
+"""For so long, a daemon that has not been ready yet is only starting."""
+
 MIN_PAUSE_S: Final = 2.0
 MAX_PAUSE_S: Final = 15.0
 MAX_CPU_SHARE: Final = 0.0005
@@ -37,8 +40,11 @@ class ProblemWatch:
         """In monotonic seconds."""
         self._raised: dict[tuple[str, str, Severity, str], Problem] = {}
 
-    async def run(self, find: Callable[[], Awaitable[Sequence[Problem]]]) -> None:
+    async def run(self, find: Callable[[], Awaitable[Sequence[Problem]]], is_ready: Callable[[], bool]) -> None:
         """Look at intervals, until cancelled. A look after each change would delay the next change."""
+        started_by = time.monotonic() + START_WITHIN_S
+        while not is_ready() and time.monotonic() < started_by:
+            await pause(MIN_PAUSE_S)
         pause_s, last_cpu_s = MIN_PAUSE_S, 0.0
         while True:
             await pause(pause_s)

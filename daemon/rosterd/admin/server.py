@@ -119,9 +119,10 @@ class SharedResponses:
         )
 
     async def start(self, _: web.Application) -> None:
+        watching = self._sources.problems.run(self._problems, lambda: self._sources.report().ready)
         for task in (
             asyncio.create_task(self.balancers.keep_comparing(), name="balancer comparison"),
-            asyncio.create_task(self._sources.problems.run(self._problems), name="problem watch"),
+            asyncio.create_task(watching, name="problem watch"),
         ):
             self._closing.push_async_callback(asyncio.wait, [task])
             self._closing.callback(task.cancel)
