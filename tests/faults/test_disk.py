@@ -23,6 +23,7 @@ from demo.traffic.load import LoadPlan, failures
 from demo.waiting import ask_until
 from rosterd.api.problems.verdict import severity_of
 from testbed.balancer import Balancer
+from testbed.receivers import webhook
 from testbed.load import PATIENT_S, load_in_a_task
 from testbed.polling import until
 from tests.support.answering import answering
@@ -244,3 +245,19 @@ def test_last_good_template_is_used_while_the_present_one_cannot_be_read(tmp_pat
                 balancer.template.write_text(text)
                 balancer.until(lambda: balancer.daemon.status()["blueprint"]["error"] == "", "the end of the error")
         assert balancer.daemon.status()["reloads"] == 0
+
+
+def test_full_disk_is_sent_once_although_the_daemon_restarts(tmp_path: Path, disk: Path) -> None:
+    with webhook() as hook, on_disk(tmp_path, disk) as balancer:
+        balancer.start()
+        balancer.wait_served(balancer.add_web())
+        balancer.wait_converged()
+        filler = fill(disk)
+        balancer.write_settings({"notify": {"urls": [hook.url], "heartbeat_url": hook.heartbeat_url, "after_s": 1}})
+        balancer.daemon.wait_event("message.sent")
+        balancer.until(lambda: hook.heartbeats, "the first daemon's heartbeat")
+        balancer.restart_daemon()
+        balancer.until(lambda: hook.heartbeats[1:], "the second daemon's heartbeat")
+        filler.unlink()
+        balancer.until(lambda: "ENDED: disk full" in hook.messages[-1], "the end")
+        assert sum("WARNING: disk full" in each for each in hook.messages) == 1

@@ -121,6 +121,7 @@ async def _run(settings_file: Path | None, first: FirstSettings, process: _Proce
             addresses.run,
             *control.watchers,
             _traffic_recorder(settings.proxy, sources).run,
+            partial(control.notifications.run, sources.problems),
             flight_recorder.run,
             old_workers.run,
             partial(report_dropped, process.writer, metrics.log_lines_dropped),

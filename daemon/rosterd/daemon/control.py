@@ -11,6 +11,7 @@ from rosterd import __version__
 from rosterd.certificates.provider import CertificateProvider
 from rosterd.daemon.disk_watch import DiskWatch
 from rosterd.daemon.lifecycle import Part
+from rosterd.daemon.notifications import Notifications
 from rosterd.reconcile.reconciler import Reconciler
 from rosterd.reconcile.watches.counter_feed import CounterFeed
 from rosterd.report import Report
@@ -26,6 +27,7 @@ class Control:
     steering: SteeringController
     certificates: CertificateProvider
     disks: DiskWatch
+    notifications: Notifications
     feed: CounterFeed
     clock: Callable[[], float]
 
@@ -78,6 +80,7 @@ class Control:
             missing_nodes=agent.missing_nodes,
             blocked_udp=agent.snapshot.blocked_udp if agent.snapshot else None,
             full_disks=tuple(map(str, self.disks.full)),
+            message_error=self.notifications.error,
             limits=settings.policy,
             agent_since=agent.reachability.since,
             agent_error=agent.reachability.error,

@@ -30,6 +30,7 @@ from rosterd.daemon.control import Control
 from rosterd.daemon.disk_watch import DiskWatch
 from rosterd.daemon.lifecycle import Part
 from rosterd.daemon.maintenance import Maintenance
+from rosterd.daemon.notifications import Notifications
 from rosterd.errors import ProxyError, SettingsError
 from rosterd.haproxy_check import check_server_lines
 from rosterd.members.table import balancers_of
@@ -149,7 +150,7 @@ def build_control(deps: Dependencies) -> Control:
     certificates = CertificateProvider(CertificateKeeper(deps.runtime, deps.clock, time.time), balancers)
     reconciler: Reconciler = Reconciler(deps, state, feed, steering, certificates)
     disks = DiskWatch(deps.edits.rollout.newest.settings.proxy)
-    control: Control = Control(reconciler, steering, certificates, disks, feed, deps.clock)
+    control: Control = Control(reconciler, steering, certificates, disks, Notifications(reconciler), feed, deps.clock)
     return control
 
 

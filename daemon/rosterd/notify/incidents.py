@@ -10,9 +10,11 @@ Durations are sums of the time between observations. The time of day is only sho
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias
+
+from rosterd.members.missing import SHOWN_AFTER_S
 
 MEMORY_S: Final = 900.0
 MAX_GROUP_WAIT_S: Final = 60.0
@@ -42,7 +44,9 @@ class Finding:
     remedy: str
     is_symptom: bool = False
     """It may end while its cause lasts, as when the servers of a lost host are removed."""
+    is_lost_machine: bool = False
     is_about_messages: bool = False
+    headline: str = ""
 
     @property
     def key(self) -> Key:
@@ -68,6 +72,10 @@ class Observation:
     time_of_day: float
     is_complete: bool = True
     """False if problems may be hidden, as those of services are while HAProxy does not respond."""
+    long_lost: Collection[Key] = ()
+    """Machines that no longer fail the check, although they have not returned."""
+    has_fresh_failure: bool = False
+    """A member has just failed, so the status may soon name a lost machine."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,13 +126,18 @@ def inherit(announced: Iterable[Announcement]) -> Incidents:
 def advance(before: Incidents, seen: Observation, after_s: float) -> tuple[Incidents, tuple[Notice, ...]]:
     """Return the incidents after an observation, and the news to send now, as one message."""
     incidents = _observed(before.by_key, seen, after_s)
+    for key in _faded_symptoms(incidents, after_s):
+        del incidents[key]
     raised = [key for key, each in incidents.items() if _is_new_or_worse(each)]
-    ended = _ended(incidents, after_s)
+    ended = [key for key, each in incidents.items() if _has_ended(each, after_s)]
     if not raised and not ended:
         return Incidents(incidents), ()
 
     may_wait_s = min(after_s, MAX_GROUP_WAIT_S) - before.waited_s
-    if any(0 < _news_in_s(each, after_s) <= may_wait_s for each in incidents.values()):
+    more_is_due = any(0 < _news_in_s(each, after_s) <= may_wait_s for each in incidents.values())
+    names_machine = any(incidents[key].latest.finding.is_lost_machine for key in raised)
+    awaits_machine = seen.has_fresh_failure and not names_machine and may_wait_s > 0
+    if more_is_due or awaits_machine:
         return Incidents(incidents, before.waited_s + seen.elapsed_s), ()
 
     news = []
@@ -133,7 +146,7 @@ def advance(before: Incidents, seen: Observation, after_s: float) -> tuple[Incid
         incidents[key] = replace(incidents[key], announced=Announcement(notice, group=seen.time_of_day))
         news.append(notice)
     for key in ended:
-        incidents[key] = replace(incidents[key], announced=None, has_lasted=False, present_s=0.0, age_s=0.0)
+        incidents[key] = _closed(incidents[key])
         news.append(incidents[key].latest)
     return Incidents(incidents), tuple(news)
 
@@ -141,17 +154,25 @@ def advance(before: Incidents, seen: Observation, after_s: float) -> tuple[Incid
 def _observed(before: Mapping[Key, Incident], seen: Observation, after_s: float) -> dict[Key, Incident]:
     incidents = {}
     for key, finding in seen.findings.items():
-        incident = (
-            _present(before[key], finding, seen) if key in before else Incident(Notice(finding, seen.time_of_day))
-        )
+        incident = _present(before[key], finding, seen) if key in before else _new(finding, seen)
         incidents[key] = replace(incident, has_lasted=incident.has_lasted or _has_lasted(incident, after_s))
     for key, known in before.items():
         if key in seen.findings:
             continue
-        incident = _absent(known, seen) if seen.is_complete else known
+        is_gone = seen.is_complete and key not in seen.long_lost
+        incident = _absent(known, seen) if is_gone else known
         if incident.has_lasted or incident.steady_s < MEMORY_S:
             incidents[key] = incident
     return incidents
+
+
+def _unseen_s(finding: Finding) -> float:
+    """Return how long a problem has lasted when the status first has it."""
+    return SHOWN_AFTER_S if finding.is_lost_machine else 0.0
+
+
+def _new(finding: Finding, seen: Observation) -> Incident:
+    return Incident(Notice(finding, seen.time_of_day - _unseen_s(finding)), steady_s=_unseen_s(finding))
 
 
 def _present(incident: Incident, finding: Finding, seen: Observation) -> Incident:
@@ -166,9 +187,14 @@ def _present(incident: Incident, finding: Finding, seen: Observation) -> Inciden
     if incident.is_present or (incident.is_inherited and incident.announced):
         return replace(updated, steady_s=incident.steady_s + seen.elapsed_s)
     # It has come back.
+    if incident.announced is None and incident.present_s == 0:
+        latest = replace(latest, began_at=seen.time_of_day - _unseen_s(finding))
     longest_pause_s = max(incident.longest_pause_s, incident.steady_s)
     return replace(
-        updated, latest=replace(latest, spells=latest.spells + 1), steady_s=0.0, longest_pause_s=longest_pause_s
+        updated,
+        latest=replace(latest, spells=latest.spells + 1),
+        steady_s=_unseen_s(finding),
+        longest_pause_s=longest_pause_s,
     )
 
 
@@ -192,14 +218,21 @@ def _is_new_or_worse(incident: Incident) -> bool:
     return incident.is_present and incident.latest.finding.severity > incident.announced.notice.finding.severity
 
 
-def _ended(incidents: Mapping[Key, Incident], after_s: float) -> list[Key]:
-    """Return the incidents whose end is news. That of a symptom waits for the causes in its message."""
-    announced = {key: each.announced for key, each in incidents.items() if each.announced}
-    over = {key for key in announced if not incidents[key].is_present and _news_in_s(incidents[key], after_s) <= 0}
-    symptoms = {key for key, each in announced.items() if each.notice.finding.is_symptom}
-    groups_with_cause = {announced[key].group for key in announced.keys() - over - symptoms}
-    held = {key for key in symptoms if announced[key].group in groups_with_cause}
-    return sorted(over - held)
+def _has_ended(incident: Incident, after_s: float) -> bool:
+    return incident.announced is not None and not incident.is_present and _news_in_s(incident, after_s) <= 0
+
+
+def _closed(incident: Incident) -> Incident:
+    """Return an incident that has ended. Its spells and pauses still count if it comes back."""
+    return replace(incident, announced=None, has_lasted=False, present_s=0.0, age_s=0.0)
+
+
+def _faded_symptoms(incidents: Mapping[Key, Incident], after_s: float) -> list[Key]:
+    """Return the symptoms that have ended although a machine of their message is still lost. That is no news."""
+    lost = (each for each in incidents.values() if each.latest.finding.is_lost_machine and each.is_present)
+    groups = {each.announced.group for each in lost if each.announced}
+    beside_lost = {key: each for key, each in incidents.items() if each.announced and each.announced.group in groups}
+    return [key for key, each in beside_lost.items() if each.latest.finding.is_symptom and _has_ended(each, after_s)]
 
 
 def _news_in_s(incident: Incident, after_s: float) -> float:

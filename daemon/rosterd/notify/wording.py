@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import Final, Literal
 
 from rosterd.escaping import escaped
-from rosterd.notify.incidents import Notice
+from rosterd.notify.incidents import Key, Notice
 
 CRITICAL: Final = 2
 MAX_TEXTS: Final = 3
@@ -43,7 +43,7 @@ def trial_message(balancer: str) -> Message:
 
 def message_of(balancer: str, notices: Iterable[Notice]) -> Message:
     """Return one message for all notices, with a paragraph for each kind of problem."""
-    ordered = sorted(notices, key=lambda each: (-each.finding.severity, each.finding.is_symptom, each.finding.key))
+    ordered = sorted(notices, key=_rank)
     lasting = [each for each in ordered if each.ended_at is None]
     ended = [each for each in ordered if each.ended_at is not None]
     paragraphs = [*map(_lasting_lines, _by_kind(lasting)), *map(_ended_lines, _by_kind(ended))]
@@ -51,11 +51,15 @@ def message_of(balancer: str, notices: Iterable[Notice]) -> Message:
 
     first, *others = lasting or ended
     more = f", and {len(others)} more" if others else ""
-    subject = f" ({first.finding.subject})" if first.finding.subject else ""
-    title = _inert(f"rosterd on {balancer}: {_heading(first)}{subject}{more}", MAX_TITLE)
+    title = _inert(f"rosterd on {balancer}: {_summary(first)}{more}", MAX_TITLE)
     if not lasting:
         return Message(title, body, "success")
     return Message(title, body, "failure" if first.finding.severity == CRITICAL else "warning")
+
+
+def _rank(notice: Notice) -> tuple[int, bool, bool, Key]:
+    finding = notice.finding
+    return -finding.severity, not finding.is_lost_machine, finding.is_symptom, finding.key
 
 
 def _by_kind(notices: Iterable[Notice]) -> Iterable[list[Notice]]:
@@ -86,10 +90,21 @@ def _texts(alike: Sequence[Notice], bullet: str) -> Iterator[str]:
         yield f"- and {len(rest)} more: {', '.join(each.finding.subject for each in rest)}"
 
 
+def _summary(notice: Notice) -> str:
+    finding = notice.finding
+    if finding.headline and notice.ended_at is None:
+        return f"{_state(notice)}: {finding.headline}"
+    return f"{_heading(notice)} ({finding.subject})" if finding.subject else _heading(notice)
+
+
 def _heading(notice: Notice) -> str:
+    return f"{_state(notice)}: {notice.finding.kind}"
+
+
+def _state(notice: Notice) -> str:
     if notice.ended_at is not None:
-        return f"ENDED: {notice.finding.kind}"
-    return f"{'CRITICAL' if notice.finding.severity == CRITICAL else 'WARNING'}: {notice.finding.kind}"
+        return "ENDED"
+    return "CRITICAL" if notice.finding.severity == CRITICAL else "WARNING"
 
 
 def _time(unix_time: float) -> str:

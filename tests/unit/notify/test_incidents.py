@@ -9,15 +9,16 @@ from rosterd.notify.incidents import Finding, Incidents, Observation, advance, i
 
 DISK = Finding("disk full", "", 1, "no room", "free some")
 HOST = Finding("host", "web2", 1, "web2 is lost", "start it")
+LOST = Finding("missing", "web2", 1, "web2 has failed", "start it", is_lost_machine=True)
 DOWN = Finding("down", "shop", 1, "shop/1 is down", "explain", is_symptom=True)
 
 
-def messages(spells, until_s, incidents=None, blind=(), after_s=60):
+def messages(spells, until_s, incidents=None, after_s=60, circumstances=lambda _: {}):
     """Return the messages by their time, such as `+down` for a problem and `-down` for its end."""
     incidents, sent = incidents or Incidents(), {}
     for now in range(until_s):
         present = {finding.key: finding for finding, start, end in spells if start <= now < end}
-        incidents, news = advance(incidents, Observation(present, 1.0, now, now not in blind), after_s)
+        incidents, news = advance(incidents, Observation(present, 1.0, now, **circumstances(now)), after_s)
         if news:
             sent[now] = sorted(f"{'+' if each.ended_at is None else '-'}{each.finding.kind}" for each in news)
     return sent
@@ -43,9 +44,10 @@ def test_short_problems_are_not_sent(length_s, every_s, times):
 def test_lost_host_with_twenty_sites_is_one_message_and_its_return_another():
     sites = [(Finding("not serving", f"site{n}", 2, "", ""), n, 600 + n) for n in range(20)]
     removed_after_a_while = (DOWN, 0, 75)
-    lost, back = messages([*sites, removed_after_a_while, (HOST, 40, 590)], 1000).values()
-    assert lost == ["+down", "+host", *["+not serving"] * 20]
-    assert back == ["-down", "-host", *["-not serving"] * 20]
+    spells = [*sites, removed_after_a_while, (LOST, 90, 590)]
+    lost, back = messages(spells, 1000, circumstances=lambda now: {"has_fresh_failure": 10 < now < 100}).values()
+    assert lost == ["+down", "+missing", *["+not serving"] * 20]
+    assert back == ["-missing", *["-not serving"] * 20]
 
 
 def test_end_of_a_problem_does_not_wait_for_an_unrelated_one():
@@ -76,7 +78,18 @@ def test_problem_is_sent_again_if_it_gets_worse_but_not_for_another_text():
 
 
 def test_problem_does_not_end_while_the_balancer_cannot_see_it():
-    assert messages([(DOWN, 0, 100), (DOWN, 500, 999)], 700, blind=range(100, 500)) == {60: ["+down"]}
+    spells = [(DOWN, 0, 100), (DOWN, 500, 999)]
+    assert messages(spells, 700, circumstances=lambda now: {"is_complete": not 100 <= now < 500}) == {60: ["+down"]}
+
+
+def test_machine_that_is_only_a_note_by_now_has_not_returned():
+    sent = messages([(LOST, 0, 100)], 999, circumstances=lambda now: {"long_lost": [LOST.key] if now < 500 else []})
+    assert sent == {0: ["+missing"], 560: ["-missing"]}
+
+
+def test_lost_machine_does_not_hide_the_next_server_that_goes_down():
+    sent = messages([(DOWN, 0, 75), (LOST, 60, 999), (DOWN, 300, 400)], 900)
+    assert sent == {60: ["+down", "+missing"], 360: ["+down"], 460: ["-down"]}
 
 
 def test_restart_does_not_repeat_a_problem_that_takes_time_to_find_again():

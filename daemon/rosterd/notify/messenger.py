@@ -1,0 +1,210 @@
+"""Sends the news of a balancer's problems to each receiver, and the heartbeat. It owns the incidents and the outboxes.
+
+Reading the URLs, storing, the heartbeat and each delivery are tasks of their own, so none can hold up another.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final
+
+import structlog
+
+from rosterd.api.problems.kinds import Problem
+from rosterd.notify import sender
+from rosterd.notify.findings import observation_of
+from rosterd.notify.incidents import Incidents, advance, inherit
+from rosterd.notify.outbox import Outbox
+from rosterd.notify.receivers import Receiver, Receivers, checked_by_apprise, read_receivers
+from rosterd.notify.store import Store, Stored
+from rosterd.notify.wording import message_of
+from rosterd.settings.notify import NotifySettings
+from rosterd.system.event_loop import next_time
+from rosterd.system.file_reader import FileReader, FilesHang
+
+log = structlog.get_logger(__name__)
+
+TICK_S: Final = 1.0
+HEARTBEAT_EVERY_S: Final = 60.0
+CHECK_AGAIN_S: Final = 60.0
+"""Refused URLs are checked again, since the machine may only have lacked the memory for that."""
+START_S: Final = 15.0
+"""For this long, a new daemon may be without its agent and HAProxy, however short `after_s` is."""
+
+
+@dataclass(frozen=True, slots=True)
+class BalancerAccess:
+    """What the messenger reads of the daemon. `name` is empty, and `problems` None, until they are known."""
+
+    settings: Callable[[], NotifySettings]
+    name: Callable[[], str]
+    problems: Callable[[], Sequence[Problem] | None]
+    has_fresh_failure: Callable[[], bool]
+    is_working: Callable[[], bool]
+
+
+class Messenger:
+    def __init__(self, balancer: BalancerAccess, store: Store, clock: Callable[[], float]) -> None:
+        self._balancer, self._store, self._clock = balancer, store, clock
+        self._started_at = clock()
+        self._known_name = ""
+        self._receivers = Receivers()
+        self._incidents = Incidents()
+        self._outboxes: dict[str, Outbox] = {}
+        self._sending: set[str] = set()
+        self._may_have_changed = asyncio.Event()
+
+    @property
+    def error(self) -> str:
+        """Why messages do not get out; empty if they do."""
+        errors = {each.place: self._outboxes[each.id].error for each in self._receivers.of_messages}
+        failures = (f"the receiver in {place}: {error}" for place, error in errors.items() if error)
+        return "; ".join((*self._receivers.mistakes, *failures))
+
+    async def run(self) -> None:
+        await self._restore()
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._follow_receivers())
+            tasks.create_task(self._keep_stored())
+            tasks.create_task(self._send_heartbeats())
+            while True:
+                before = self._clock()
+                await self._tick()
+                self._observe(self._clock() - before)
+                self._start_deliveries(tasks)
+                self._may_have_changed.set()
+
+    async def _tick(self) -> None:
+        now = self._clock()
+        await asyncio.sleep(next_time(now, TICK_S) - now)
+
+    @property
+    def _is_starting(self) -> bool:
+        return self._clock() < self._started_at + START_S
+
+    @property
+    def _name(self) -> str:
+        return self._known_name or socket.gethostname()
+
+    # --- messages ---------------------------------------------------------------------------------------------------
+
+    def _observe(self, elapsed_s: float) -> None:
+        self._known_name = self._balancer.name() or self._known_name
+        problems = self._balancer.problems()
+        if problems is None:
+            return
+        # The question goes through all members, which a healthy balancer is spared.
+        has_fresh_failure = bool(self._incidents.by_key) and self._balancer.has_fresh_failure()
+        seen = observation_of(problems, elapsed_s, time.time(), has_fresh_failure=has_fresh_failure)
+        if self._is_starting and not seen.is_complete:
+            return
+        self._incidents, news = advance(self._incidents, seen, self._balancer.settings().after_s)
+        if news:
+            self._outboxes = {receiver: outbox.with_news(news) for receiver, outbox in self._outboxes.items()}
+
+    def _start_deliveries(self, tasks: asyncio.TaskGroup) -> None:
+        for receiver in self._receivers.of_messages:
+            outbox = self._outboxes[receiver.id]
+            if receiver.id not in self._sending and outbox.is_due(self._clock()):
+                self._sending.add(receiver.id)
+                tasks.create_task(self._deliver(receiver, outbox))
+
+    async def _deliver(self, receiver: Receiver, sent: Outbox) -> None:
+        message = message_of(self._name, sent.notices)
+        error = await sender.send(receiver.url, message)
+        self._sending.remove(receiver.id)
+        outbox = self._outboxes.get(receiver.id)
+        if outbox is None:  # an edit has removed the receiver meanwhile
+            return
+        if error:
+            self._outboxes[receiver.id] = outbox.after_failure(error, self._clock())
+            if error != outbox.error:
+                log.warning("message.failed", receiver=receiver.place, error=error, effect="it is tried again")
+        else:
+            self._outboxes[receiver.id] = outbox.after_success(sent.notices)
+            log.info("message.sent", receiver=receiver.place, title=message.title)
+        self._may_have_changed.set()
+
+    # --- the heartbeat ----------------------------------------------------------------------------------------------
+
+    async def _send_heartbeats(self) -> None:
+        due_at, last_error = 0.0, ""
+        while True:
+            await self._tick()
+            receiver = self._receivers.of_heartbeat
+            if receiver is None or self._clock() < due_at or not self._is_all_working():
+                continue
+            due_at = self._clock() + HEARTBEAT_EVERY_S - TICK_S / 2
+            error = await sender.fetch(receiver.url_for(self._name))
+            if error and error != last_error:
+                log.warning("heartbeat.failed", receiver=receiver.place, error=error)
+            last_error = error
+
+    def _is_all_working(self) -> bool:
+        awaits_name = self._is_starting and not self._known_name
+        return self._balancer.is_working() and not self.error and not awaits_name
+
+    # --- the URLs ---------------------------------------------------------------------------------------------------
+
+    async def _follow_receivers(self) -> None:
+        reader, last_read, check_again_at = FileReader(), None, 0.0
+        while True:
+            try:
+                read = await reader.run(partial(read_receivers, self._balancer.settings()))
+            except FilesHang as error:
+                read = Receivers(mistakes=(f"the files that [notify] names: {error}",))
+            if read != last_read or (self._receivers.mistakes and self._clock() >= check_again_at):
+                self._take(await checked_by_apprise(read))
+                last_read, check_again_at = read, self._clock() + CHECK_AGAIN_S
+            await self._tick()
+
+    def _take(self, found: Receivers) -> None:
+        """Use new receivers. After an edit with a mistake, the earlier ones stay, so that somebody hears of it."""
+        if found.mistakes and self._receivers.of_messages:
+            self._receivers = replace(self._receivers, mistakes=found.mistakes)
+            return
+        lasting = (each.notice for each in self._incidents.announced if not each.notice.finding.is_about_messages)
+        of_newcomer = Outbox().with_news(lasting)
+        outboxes = {each.id: self._outboxes.get(each.id, of_newcomer) for each in found.of_messages}
+        self._outboxes = self._outboxes | outboxes if found.mistakes else outboxes
+        self._receivers = found
+
+    # --- the next start ---------------------------------------------------------------------------------------------
+
+    async def _restore(self) -> None:
+        try:
+            stored = await FileReader().run(self._store.read)
+        except (OSError, ValueError, FilesHang) as error:
+            _log_store_error(str(error))
+            return
+        self._known_name = stored.balancer
+        self._incidents = inherit(stored.announced)
+        self._outboxes = dict(stored.outboxes)
+
+    async def _keep_stored(self) -> None:
+        writer, written, last_error = FileReader(), None, ""
+        while True:
+            await self._may_have_changed.wait()
+            self._may_have_changed.clear()
+            # Monotonic time means nothing after a reboot, so the next daemon tries at once.
+            outboxes = {key: replace(each, retry_at=0.0, backoff_s=0.0) for key, each in self._outboxes.items()}
+            stored = Stored(self._known_name, self._incidents.announced, outboxes)
+            if stored == written:
+                continue
+            try:
+                await writer.run(partial(self._store.write, stored))
+            except (OSError, ValueError, FilesHang) as error:
+                if str(error) != last_error:
+                    _log_store_error(str(error))
+                written, last_error = None, str(error)
+            else:
+                written, last_error = stored, ""
+
+
+def _log_store_error(error: str) -> None:
+    log.warning("messages.backup_failed", error=error, effect="messages are sent, but a restart may repeat one")
