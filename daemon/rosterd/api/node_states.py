@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from collections.abc import Collection, Iterable, Iterator
+from typing import TYPE_CHECKING
 
 from rosterd.api.wording import canary_of
 from rosterd.model import AdminState, ServerKey
@@ -40,7 +40,7 @@ def refusals(outcomes: Iterable[NodeResult], state: AdminState) -> list[str]:
 
 
 def last_servers(
-    status: Mapping[str, Any], members: Mapping[str, Any], names: Collection[str], *, is_drain: bool = False
+    status: schema.Status, members: schema.Members, names: Collection[str], *, is_drain: bool = False
 ) -> list[str]:
     """Return a line for each service that has no other good server than those of the nodes with these names.
 
@@ -55,7 +55,7 @@ def last_servers(
     ]
 
 
-def _has_static_successor(service: Mapping[str, Any], taken: Collection[str]) -> bool:
+def _has_static_successor(service: schema.Service, taken: Collection[str]) -> bool:
     """Return whether a static server at another endpoint takes the requests of these servers."""
     endpoints = {(row["address"], row["port"]) for row in service["servers"] if row["name"] in taken}
     static = (row for row in service.get("template_servers", ()) if row.get("takes_over"))
@@ -63,7 +63,7 @@ def _has_static_successor(service: Mapping[str, Any], taken: Collection[str]) ->
 
 
 def too_few_left(
-    status: Mapping[str, Any], members: Mapping[str, Any], names: Collection[str], rolled: Collection[str] = ()
+    status: schema.Status, members: schema.Members, names: Collection[str], rolled: Collection[str] = ()
 ) -> list[str]:
     """Return a line for each service that would have fewer good servers than its `min_servers`, or none.
 
@@ -77,7 +77,7 @@ def too_few_left(
     ]
 
 
-def _chosen(status: Mapping[str, Any], members: Mapping[str, Any], names: Collection[str]) -> Collection[ServerKey]:
+def _chosen(status: schema.Status, members: schema.Members, names: Collection[str]) -> Collection[ServerKey]:
     """Return the servers that these names mean: NODE in all services, or NODE/SERVICE."""
     everywhere = [each["name"] for each in status["services"]]
     asked: dict[str, set[str]] = {}
@@ -93,8 +93,8 @@ def _chosen(status: Mapping[str, Any], members: Mapping[str, Any], names: Collec
 
 
 def _without(
-    status: Mapping[str, Any], chosen: Collection[ServerKey], restored: Collection[ServerKey] = ()
-) -> Iterator[tuple[Mapping[str, Any], set[str], int, int]]:
+    status: schema.Status, chosen: Collection[ServerKey], restored: Collection[ServerKey] = ()
+) -> Iterator[tuple[schema.Service, set[str], int, int]]:
     """Yield each service in which `chosen` servers get requests, these servers, and two numbers of good ones left.
 
     The first includes those of its canary. The second is, for a canary, that of its main service.
@@ -108,8 +108,9 @@ def _without(
         taken[name] = {server for server in serving if (name, server) in chosen}
         left[name] = len(good - taken[name])
     for service in (each for each in status["services"] if taken[each["name"]]):
-        name, canary = service["name"], (service.get("canary") or {}).get("name", "")
-        yield service, taken[name], left[name] + left.get(canary, 0), left.get(canary_of(service), 0)
+        name, canary = service["name"], service.get("canary")
+        of_canary = left.get(canary["name"], 0) if canary else 0
+        yield service, taken[name], left[name] + of_canary, left.get(canary_of(service), 0)
 
 
 def command_on_node(state: AdminState, tags: Iterable[str]) -> str:

@@ -7,17 +7,18 @@ from pathlib import Path
 
 import click
 
-from rosterd.cli.queries import ask_daemon, signal_daemon
+from rosterd.cli.queries import ask_status, signal_daemon
 from rosterd_node import advice
 
 
 def retry(settings_file: Path | None) -> int:
-    status = ask_daemon(settings_file, "/v1/status?limit=1")
-    if not status.get("acme"):
+    status = ask_status(settings_file, limit="1")
+    acme = status.get("acme")
+    if not acme:
         click.echo("rosterd: there are no automatic certificates: acme.enabled is not set", err=True)
         return 1
     signal_daemon(status["pid"], signal.SIGHUP)
-    waiting = [row["name"] for row in status["acme"]["names"] if row["state"] in {"overdue", "failed", "pending"}]
+    waiting = [row["name"] for row in acme["names"] if row["state"] in {"overdue", "failed", "pending"}]
     if not waiting:
         click.echo("no name waits for a certificate")
         return 0

@@ -10,10 +10,10 @@ import sys
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, cast
 
 from rosterd.api.node_states import refusals
-from rosterd.cli.queries import ask_daemon
+from rosterd.cli.queries import ask_daemon, ask_status
 from rosterd.errors import (
     NodeInUse,
     NodeUnknown,
@@ -32,6 +32,9 @@ from rosterd.serf.state_change import ChangeTimeouts, change_state
 from rosterd.settings import load_hosts, load_serf
 from rosterd_node.node_update import WorseError
 from rosterd_node.verdicts import CLOSE, LOST, QUERY, SILENT, Verdict, Waiter, WaitError, verdict_in
+
+if TYPE_CHECKING:
+    from rosterd.api import schema
 
 ANSWER_WITHIN_S = 2.0
 """How long the balancers may take to answer one query."""
@@ -147,8 +150,8 @@ def _user() -> str:
         return f"user {os.getuid()}"
 
 
-def status_and_members(settings_file: Path | None) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
-    return ask_daemon(settings_file, "/v1/status"), ask_daemon(settings_file, "/v1/members")
+def status_and_members(settings_file: Path | None) -> tuple[schema.Status, schema.Members]:
+    return ask_status(settings_file), cast("schema.Members", ask_daemon(settings_file, "/v1/members"))
 
 
 def cluster_for(settings_file: Path | None, skipped: Sequence[str]) -> Cluster:

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
-from rosterd.cli.queries import ask_daemon, signal_daemon
+from rosterd.cli.queries import ask_status, signal_daemon
 from rosterd.errors import DaemonTooOld, DaemonUnreachable, ReloadFailed
 from rosterd.escaping import escaped
 from rosterd.system.signals import RELOAD, RELOAD_IF_CHANGED
 from rosterd_node import advice
 
-STATUS: Final = "/v1/status?limit=1"
+if TYPE_CHECKING:
+    from rosterd.api import schema
+
 POLL_EVERY_S: Final = 0.1
 
 
@@ -27,13 +28,13 @@ def reload(settings_file: Path | None, within_s: float, *, if_changed: bool) -> 
         DaemonUnreachable: the daemon does not respond, may not be signalled, or has restarted meanwhile.
         DaemonTooOld: the signal would end it.
     """
-    before = ask_daemon(settings_file, STATUS)
+    before = ask_status(settings_file, limit="1")
     if "requested_reloads" not in before:
         raise DaemonTooOld(f"the running daemon, version {before['version']}, cannot reload on request: restart it")
     signal_daemon(before["pid"], RELOAD_IF_CHANGED if if_changed else RELOAD)
     give_up_at = time.monotonic() + within_s
     while True:
-        status = ask_daemon(settings_file, STATUS)
+        status = ask_status(settings_file, limit="1")
         requests = status["requested_reloads"]
         if status["pid"] != before["pid"]:
             raise DaemonUnreachable("the daemon has restarted meanwhile: run this again")
@@ -46,7 +47,7 @@ def reload(settings_file: Path | None, within_s: float, *, if_changed: bool) -> 
         time.sleep(POLL_EVERY_S)
 
 
-def _show_outcome(status: Mapping[str, Any]) -> int:
+def _show_outcome(status: schema.Status) -> int:
     requests = status["requested_reloads"]
     if requests["outcome"] == "failed":
         raise ReloadFailed("\n".join(map(escaped, requests["error"].splitlines())))

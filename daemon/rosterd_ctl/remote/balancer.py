@@ -6,7 +6,7 @@ import contextlib
 import json
 from collections.abc import Collection, Sequence
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final, cast
 
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.jobs import in_parallel
@@ -15,6 +15,9 @@ from rosterd_ctl.remote.balancer_views import View, hold_problem, parse_serving
 from rosterd_ctl.remote.engine import FAILURES, describe_error
 from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host
 from rosterd_ctl.remote.serving import SHORT_ID, Serving
+
+if TYPE_CHECKING:
+    from rosterd.api import schema
 
 NO_SUCH_MODULE: Final = 1
 """The exit code of `python -m`."""
@@ -67,7 +70,7 @@ def read_view(host: Host) -> View:
     status, members = in_parallel(partial(_ask, host), ("status", "members"))
     if not status["haproxy"]["reachable"]:
         raise CtlError(f"HAProxy does not respond: {status['haproxy']['error']}")
-    return View(status, members["members"])
+    return View(cast("schema.Status", status), members["members"])
 
 
 def _ask(host: Host, command: str) -> Document:

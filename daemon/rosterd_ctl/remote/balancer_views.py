@@ -4,16 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from rosterd_ctl.hints import rosterctl
-from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.balancer_advice import with_user_options
 from rosterd_ctl.remote.serving import Server, Serving
 from rosterd_node.hosts.listing import COMPOSE, HOST, LIST_PORT, RETIRED
 from rosterd_node.setting_tags import SETTING_TAGS
 from rosterd_node.sites import declares, split_tag
 from rosterd_node.tags import BALANCER, CONTAINER, is_unhealthy
+
+if TYPE_CHECKING:
+    from rosterd.api import schema
 
 PASSED_CHECKS: Final = ("L4OK", "L6OK", "L7OK", "PROCOK")
 
@@ -22,8 +24,8 @@ PASSED_CHECKS: Final = ("L4OK", "L6OK", "L7OK", "PROCOK")
 class View:
     """What `rosterd status` and `rosterd members` print on one balancer."""
 
-    status: Document
-    members: Sequence[Document]
+    status: schema.Status
+    members: Sequence[schema.Member]
 
     @property
     def alive_hosts(self) -> set[str]:
@@ -37,7 +39,7 @@ class View:
         failed = {member["node"] for member in balancers if member["status"] == "failed"}
         return failed - {member["node"] for member in balancers if member["status"] == "alive"}
 
-    def rows_of(self, member: Document) -> Iterator[tuple[Document, Document]]:
+    def rows_of(self, member: schema.Member) -> Iterator[tuple[schema.Service, schema.Server]]:
         """Yield each service in which a member has a server, with that server."""
         for service in self.status["services"]:
             for row in service["servers"]:
@@ -80,10 +82,10 @@ def hold_problem(views: Mapping[str, View], deploy: str) -> str:
     return ""
 
 
-def _containers(view: View, project: str) -> list[Document]:
+def _containers(view: View, project: str) -> list[schema.Member]:
     """Return one member for each container, although each of its runs is a member."""
     alive_hosts = view.alive_hosts
-    found: dict[str, Document] = {}
+    found: dict[str, schema.Member] = {}
     for member in view.members:
         tags = member["tags"]
         if not tags.get(COMPOSE, "").startswith(f"{project}/") or not {CONTAINER, HOST} <= tags.keys():
@@ -95,7 +97,7 @@ def _containers(view: View, project: str) -> list[Document]:
     return list(found.values())
 
 
-def _ignored_labels(balancer: str, view: View, member: Document) -> Iterator[str]:
+def _ignored_labels(balancer: str, view: View, member: schema.Member) -> Iterator[str]:
     service = member["tags"][COMPOSE].partition("/")[2]
     for unused in view.status.get("unused_tags", ()):
         is_known = split_tag(unused["tag"])[1] in SETTING_TAGS
@@ -106,7 +108,7 @@ def _ignored_labels(balancer: str, view: View, member: Document) -> Iterator[str
             )
 
 
-def _server(balancer: str, view: View, member: Document) -> Server:
+def _server(balancer: str, view: View, member: schema.Member) -> Server:
     tags, rows = member["tags"], list(view.rows_of(member))
     state_tags = ["state", f"state.{member['role']}", *(f"state.{service['name']}" for service, _ in rows)]
     has_state = any(tags.get(tag, "ready") != "ready" for tag in state_tags)
@@ -124,11 +126,13 @@ def _server(balancer: str, view: View, member: Document) -> Server:
         is_drained=is_drained,
         problem=problem,
         is_retired=RETIRED in tags,
-        urls=tuple(url for service, _ in rows for url in (service["routing"] or {}).get("urls", ())),
+        urls=tuple(url for service, _ in rows if service["routing"] for url in service["routing"].get("urls", ())),
     )
 
 
-def _problems(status: Document, member: Document, rows: Sequence[tuple[Document, Document]]) -> Iterator[str]:
+def _problems(
+    status: schema.Status, member: schema.Member, rows: Sequence[tuple[schema.Service, schema.Server]]
+) -> Iterator[str]:
     """Yield why a container is not served in all of its sites, the cause before its effects."""
     name, tags = member["name"], member["tags"]
     if RETIRED in tags:
@@ -147,7 +151,7 @@ def _problems(status: Document, member: Document, rows: Sequence[tuple[Document,
         yield from _problems_in(service, row, tags)
 
 
-def _problems_in(service: Document, row: Document, tags: Mapping[str, str]) -> Iterator[str]:
+def _problems_in(service: schema.Service, row: schema.Server, tags: Mapping[str, str]) -> Iterator[str]:
     """A weight of 0 is no problem in itself: the settings may keep a healthy server on standby."""
     if service["maintenance"]:
         yield f"{service['name']} is in maintenance"

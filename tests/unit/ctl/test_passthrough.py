@@ -29,7 +29,8 @@ DRIFT = Findings("shop", problems=["worker is not running"])
 )
 def test_check_has_one_verdict_which_is_that_of_its_exit_code(found, exit_codes):
     for balancer_code, expected in enumerate(exit_codes):
-        line, exit_code = verdict.format_check(f"{WORDS[balancer_code]}: two\nlines\n", balancer_code, found)
+        printed = verdict.text_of_check(f"{WORDS[balancer_code]}: two\nlines\n", balancer_code)
+        line, exit_code = verdict.format_check(printed, balancer_code, found)
         assert exit_code == expected
         assert [word for word in WORDS if word in line] == [line.partition(":")[0]] == [WORDS[expected]]
         assert all(text in line for text in ("two lines", *found.problems, *found.unreachable))
@@ -37,7 +38,7 @@ def test_check_has_one_verdict_which_is_that_of_its_exit_code(found, exit_codes)
 
 def test_every_form_names_a_project_that_is_down_and_none_fails_for_it():
     found = Findings("shop", is_down_where_seen=True)
-    line, exit_code = verdict.format_check("OK: in sync", 0, found)
+    line, exit_code = verdict.format_check("in sync", 0, found)
     assert ("shop" in line, exit_code) == (True, 0)
     assert "shop" in verdict.headline("in sync", found)
     assert json.loads(verdict.as_json("{}", 0, found))["project"]["down"]

@@ -1,11 +1,15 @@
 """The verdict of `status --check` on simulated hosts, whose balancer always says that all is well."""
 
-from contextlib import closing
+import json
+from contextlib import closing, redirect_stdout
 from functools import partial
+from io import StringIO
 from subprocess import CompletedProcess
 
 import pytest
 
+from rosterd.api.problems.verdict import severity_of, verdict_of
+from rosterd.cli.output import print_check
 from rosterd_ctl.commands import history, needs, ps, restart, snapshots
 from rosterd_ctl.commands.passthrough import calls, status
 from rosterd_ctl.project.checkout import Selection
@@ -13,6 +17,9 @@ from rosterd_ctl.remote.hosts import BALANCER
 from tests.simulation.releases.balancer import Balancer
 from tests.simulation.releases.connection import REGISTRAR
 from tests.simulation.releases.world import World
+from tests.support.problem_scenes import SCENES, status_with
+
+AS_JSON = ("rosterd", "status", "--unhealthy", "--json")
 
 
 @pytest.fixture
@@ -21,6 +28,7 @@ def world(tmp_path):
         for machine in (world.web1, world.web2):
             for command in (("rosterd", "status"), ("rosterd", "status", "--check")):
                 machine.programs[command] = lambda _container: (0, "OK: in sync\n", "")
+            machine.programs[AS_JSON] = lambda _container: (0, "{}", "")  # as before 0.8.0, it has no verdict
         world.services["worker"]["x-rosterd"] = {"hosts": ["web2"]}
         assert world.deploy().exit_code == 0
         yield world
@@ -32,6 +40,16 @@ def check(world, name="", *hosts):
 
     done = world.run(needs.STATUS, show, selection=Selection(name=name, hosts=hosts))
     return done.exit_code, done.last_line
+
+
+@pytest.mark.parametrize("names", [["quiet"], ["host"], ["too few", "down", "guard", "barred", "disk full"]])
+def test_check_from_the_problems_is_the_line_that_the_balancer_would_print(world, names):
+    answer = status_with(*map(SCENES.get, names))
+    world.web1.programs[AS_JSON] = lambda _container: (0, json.dumps(verdict_of(answer)), "")
+    found = check(world)
+    with redirect_stdout(StringIO()) as printed:
+        print_check(answer)
+    assert found == (severity_of(answer), printed.getvalue().strip())
 
 
 def test_name_and_any_host_give_the_verdict_of_the_projects_folder(world):

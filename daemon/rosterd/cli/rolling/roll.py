@@ -29,7 +29,7 @@ from dataclasses import dataclass
 from functools import partial
 from math import ceil
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
 from rosterd.api.node_states import too_few_left
 from rosterd.cli.cluster import AgentAccess, Cluster, announce_act, cluster_for, node_errors, status_and_members
@@ -44,6 +44,9 @@ from rosterd.serf.state_change import ChangeTimeouts
 from rosterd_node.node_update import NodeUpdate, WorseError
 from rosterd_node.verdicts import INTERVAL_S, WaitError, has_no_service
 
+if TYPE_CHECKING:
+    from rosterd.api import schema
+
 PLACE = "{}"
 """Stands for the node's name in the command."""
 
@@ -52,7 +55,7 @@ TIMEOUTS = ChangeTimeouts(agent_s=3.0, nodes_s=10.0)
 
 _STOPPING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
-ReadState = Callable[[], tuple[Mapping[str, Any], Mapping[str, Any]]]
+ReadState = Callable[[], tuple["schema.Status", "schema.Members"]]
 """Returns the daemon's status and members."""
 
 

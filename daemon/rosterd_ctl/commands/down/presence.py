@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.balancer_views import View
 from rosterd_node.hosts.listing import COMPOSE, HOST
+
+if TYPE_CHECKING:
+    from rosterd.api import schema
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +62,7 @@ class Presence:
             if any(view.rows_of(member)):
                 yield f"the server {member['node']}"
 
-    def _has_member(self, member: Document) -> bool:
+    def _has_member(self, member: schema.Member) -> bool:
         return self._has_place(f"{member['tags'].get(HOST)}/{member['tags'].get(COMPOSE)}")
 
     def _has_place(self, place: str) -> bool:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import chain
 
 import click
@@ -31,20 +32,33 @@ def show(session: Session, arguments: Sequence[str]) -> int:
     """Print the status, and return its exit code."""
     if "--check" in arguments:
         return _check(session, arguments)
+    ask = partial(calls.captured, arguments=["status", *arguments])
     if "--json" in arguments:
-        return _show_json(*_read_status(session, arguments))
-    return _show_text(*_read_status(session, arguments, in_colour=sys.stdout.isatty()))
+        return _show_json(*_read_status(session, ask))
+    return _show_text(*_read_status(session, partial(ask, in_colour=sys.stdout.isatty())))
 
 
 def _check(session: Session, arguments: Sequence[str]) -> int:
     """Print one line for a monitoring system."""
     try:
-        done, found = _read_status(session, arguments)
+        done, found = _read_status(session, partial(_ask_verdict, arguments=arguments))
         line, exit_code = verdict.format_check(localized(done.stdout), done.returncode, found)
     except FAILURES as error:
         return print_failed_check(error)
     click.echo(printable(line))
     return exit_code
+
+
+def _ask_verdict(balancer: Host, arguments: Sequence[str]) -> subprocess.CompletedProcess[str]:
+    """Return the exit code of a balancer's check, with its headlines and first problems as the output."""
+    others = [argument for argument in arguments if argument != "--check"]
+    done = calls.captured(balancer, ["status", *others, "--unhealthy", "--json"])
+    if check := verdict.check_in_json(done.stdout):
+        return subprocess.CompletedProcess(done.args, *check, done.stderr)
+    # A balancer before 0.8.0 only prints its verdict, and so does one whose daemon does not respond.
+    done = calls.captured(balancer, ["status", *arguments])
+    done.stdout = verdict.text_of_check(done.stdout, done.returncode)
+    return done
 
 
 def print_failed_check(error: Exception) -> int:
@@ -79,7 +93,7 @@ def _warn_of(found: Findings) -> None:
 
 
 def _read_status(
-    session: Session, arguments: Sequence[str], *, in_colour: bool = False
+    session: Session, ask: Callable[[Host], subprocess.CompletedProcess[str]]
 ) -> tuple[subprocess.CompletedProcess[str], Findings]:
     """Return the balancer's status, and what the hosts show of the project at the same time."""
     is_surveyed = _is_given_by_options(session) and not any(host.settings for host in session.hosts)
@@ -90,7 +104,7 @@ def _read_status(
     found = Findings(_project_in_question(session), _unreachable(session))
     known = list(session.hosts)
     with (
-        in_background(lambda: calls.captured(balancer, ["status", *arguments], in_colour=in_colour)) as asked,
+        in_background(lambda: ask(balancer)) as asked,
         in_background(lambda: _address_problems(known)) as of_known,
     ):
         try:
@@ -132,8 +146,8 @@ def _check_balancer(host: Host) -> tuple[int, str]:
     container = host.engine.container(BALANCER)
     if not container or not container["State"]["Running"]:
         return verdict.CRITICAL, f"it does not run: {rosterctl('setup')} starts it"
-    done = calls.captured(host, ["status", "--check"])
-    text = localized(done.stdout).strip() or "it has printed no status"
+    done = _ask_verdict(host, ["--check"])
+    text = verdict.check_line(done.returncode, localized(done.stdout)) if done.stdout else "it has printed no status"
     return done.returncode, f"{text}: see {rosterctl_on(host.url, 'status')}"
 
 

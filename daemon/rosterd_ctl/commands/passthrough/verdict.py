@@ -5,11 +5,16 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from rosterd.api import schema
 
 CRITICAL: Final = 2
 _WORDS: Final = {0: "OK", 1: "WARNING", CRITICAL: "CRITICAL", 3: "UNKNOWN"}
 """By the exit codes of a monitoring plugin."""
+
+MAX_CHECK_PROBLEMS: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,11 +53,28 @@ class Findings:
         return remarks
 
 
-def format_check(line: str, balancer_code: int, found: Findings) -> tuple[str, int]:
+def check_in_json(output: str) -> tuple[int, str] | None:
+    """Return the exit code and the text of a check, from `status --json`; None if that has no verdict."""
+    try:
+        status: schema.Verdict = json.loads(output)
+        exit_code = ("ok", "warning", "critical").index(status["severity"])
+    except (ValueError, KeyError):
+        return None
+    problems = [f"{each['kind']}: {each['text']}" for each in status["problems"] if each["listed"]]
+    headlines = f"{status['health']['text']}, {status['sync']['text']}"
+    return exit_code, "; ".join([headlines, *problems[:MAX_CHECK_PROBLEMS]])
+
+
+def text_of_check(line: str, exit_code: int) -> str:
+    """Return a line that `status --check` has printed, without its first word."""
+    return line.strip().removeprefix(f"{_WORDS.get(exit_code)}: ")
+
+
+def format_check(text: str, balancer_code: int, found: Findings) -> tuple[str, int]:
     """Return one line and its exit code. The graver part comes first, since a pager may cut the line."""
     exit_code = found.exit_code(balancer_code)
     own = [*found.remarks, *found.all_problems]
-    text = line.strip().removeprefix(f"{_WORDS.get(balancer_code)}: ") or "the balancer has printed no status"
+    text = text or "the balancer has printed no status"
     parts = [*own, f"the balancer: {text}"] if exit_code > balancer_code else [text, *own]
     return check_line(exit_code, "; ".join(parts)), exit_code
 
