@@ -91,6 +91,8 @@ class Report:
     tls: TlsSettings = field(default_factory=TlsSettings)
     acme: Schedule | None = None
     unrouted: Unrouted = None
+    uses_routes: bool = True
+    """False if the template's own rules choose the backend of a request."""
     rollbacks: Mapping[str, Rollback] = field(default_factory=dict)
     deploys: tuple[Progress, ...] = ()
     set_aside: Collection[ServerKey] = ()

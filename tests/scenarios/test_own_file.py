@@ -53,6 +53,7 @@ def test_session_stays_on_its_node_when_agents_and_daemon_restart(balancer):
     one, stock = balancer.add_web(name="web1-a", node="web1"), balancer.add_web(name="web2")
     balancer.wait_served(one, stock)
     assert servers_of_session(balancer, "web2") == {stock.address}
+    assert balancer.daemon.status()["services"][0]["routing"]["by_template"]
 
     one.agent.leave()
     again = balancer.add_web_agent(one.server, "web1-b", {"node": "web1"})

@@ -459,7 +459,10 @@ def _stages_of_url(
     service = next(each for each in report.services if each.name == name)
     beaten = "; ".join(f"{other} ({owner})" for other, owner in found[1:] if other != DEFAULT and owner)
     text = f"{route} matches" + (f", and is more specific than {beaten}" if beaten else "")
-    if route == DEFAULT:
+    if not report.uses_routes:
+        text = f"rosterd does not know the template's rules; the next stages hold if they choose {name}"
+        yield _passes("route", text, service=name)
+    elif route == DEFAULT:
         yield _passes("route", "no route matches, and this is the default service", service=name)
     else:
         yield _passes("route", text + _origin(service), setting=_route_setting(service, route), service=name)

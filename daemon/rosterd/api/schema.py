@@ -772,6 +772,10 @@ class Routing(TypedDict):
     """Port of the servers whose members name none."""
     balance: str
     """Load-balancing algorithm."""
+    mode: str
+    """`http` or `tcp`."""
+    by_template: bool
+    """True if a custom template's own lines lead clients to it. The fields on its route then only repeat settings."""
 
 
 class ServerStates(TypedDict):

@@ -352,6 +352,8 @@ def _routing(report: Report, service: ServiceSettings, *, is_default: bool) -> s
         "match": dict(service.match),
         "port": service.port,
         "balance": service.balance,
+        "mode": service.mode,
+        "by_template": not (service.bind if service.mode == "tcp" else report.uses_routes),
     }
 
 

@@ -360,7 +360,7 @@ def service_lines(
         errors=_figure(service.get("errors")),
         notes=(*_service_notes(service), *_versions(service)),
         setup=_setup(routing) if routing else "",
-        is_tcp=routing is not None and _route(routing) == routing["bind"],
+        is_tcp=routing is not None and (routing.get("mode") == "tcp" or _route(routing) == routing["bind"]),
         is_declared=is_declared(service),
         servers=lines,
         found=len(found),
@@ -376,6 +376,8 @@ def no_services(status: schema.Facts) -> str:
 
 def _route(routing: schema.Routing) -> str:
     """Return which requests reach a service; a TCP service has only its address."""
+    if routing.get("by_template"):
+        return "by the template"
     if routing.get("canary_of"):
         return f"{routing.get('canary_percent') or 0:g}% of {routing['canary_of']}"
     routes = [host + path for host in routing["hosts"] or [""] for path in routing.get("paths") or [""]]
@@ -387,6 +389,8 @@ def _route(routing: schema.Routing) -> str:
 
 def _setup(routing: schema.Routing) -> str:
     source = f"members with {_tags(routing['match'])}" if routing["match"] else "static"
+    if routing.get("by_template"):
+        return f"The template leads clients to it. Servers: {source}."
     stripped = " The path prefix is stripped." if routing.get("strip_path") else ""
     return f"Listens on {routing['bind']}.{stripped} Servers: {source}. Algorithm: {routing['balance']}."
 

@@ -103,6 +103,7 @@ class Control:
             settings_digest=settings_digest(settings),
             tls=settings.tls,
             unrouted=settings.proxy.unrouted,
+            uses_routes=revision.template.uses_routes,
             keeps_counters=settings.proxy.keep_counters,
             certificates=self.certificates.keeper.files,
             acme=self.certificates.acme.schedule(),
