@@ -17,13 +17,14 @@ from pathlib import Path
 import docker
 
 from testbed.containers.lab import open_lab
+from testbed.polling import until
 from tests.compat.frozen_engine import CHECKOUT, FROZEN, HISTORY
 from tests.compat.releases import install
 from tests.e2e.laptop import Checkout, Laptop
 from tests.e2e.readme import until_served, usual_images
 from tests.e2e.released import images_of, rosterctl_of
 
-# The modules in these programs are those of 0.6.0.
+# The modules in these programs are those of 0.7.0.
 READ_PROJECT = """
 import json, pathlib, sys
 from rosterd_ctl.project.checkout import Checkout, Selection
@@ -61,6 +62,19 @@ runpy.run_module("rosterd_ctl", run_name="__main__")
 OWN_FILES = {
     "retired.json": ("rosterd-agent", "/var/lib/cluster/retired.json"),
     "hosts.json": ("rosterd-balancer", "/var/lib/rosterd/hosts.json"),
+    "admissions.json": ("rosterd-agent", "/var/lib/cluster/admissions.json"),
+    "missing-nodes.json": ("rosterd-balancer", "/var/lib/rosterd/missing-nodes.json"),
+    "loaded-files.json": ("rosterd-balancer", "/var/lib/rosterd/loaded-files.json"),
+}
+COPIES = "/var/lib/rosterd/haproxy.cfg.copies"
+SETTINGS_WITH_A_LIST = {
+    "rosterd.toml": '[proxy]\ntemplate_file = "/etc/rosterd/local/haproxy.cfg.j2"\n',
+    "haproxy.cfg.j2": """{% extends "rosterd:shipped" %}
+{% block frontend %}
+    http-request deny if { src -f /etc/rosterd/local/blocked.lst }
+{% endblock %}
+""",
+    "blocked.lst": "192.0.2.1\n",
 }
 
 
@@ -71,6 +85,8 @@ def make_releases(laptop, shop):
         shop.run(f"deploy --watch 0 {options}", exit_code)
 
     laptop.host.run("printf 'FROM my-app\\nVOLUME /var/log/db' | docker build --quiet --tag database -")
+    for name, text in SETTINGS_WITH_A_LIST.items():
+        shop.write(f"rosterd/{name}", text)
     shop.run("setup")
     deploy("my-app", "first")
     deploy("other-app", "second", "--skip-init")
@@ -134,6 +150,16 @@ def files_of(host):
     return files
 
 
+def own_files_of(host):
+    """Return what the host's agent and balancer have stored, once the balancer misses the lost host."""
+    container, path = OWN_FILES["missing-nodes.json"]
+    until(lambda: "web2" in host.attempt(f"docker exec {container} cat {path}").stdout, "the missing host", 120)
+    places = dict(OWN_FILES)
+    for name in host.docker("exec", container, "ls", COPIES).split():
+        places[f"haproxy.cfg.copies/{name}"] = container, f"{COPIES}/{name}"
+    return {name: host.docker("exec", "--user=rosterd", where, "cat", path) for name, (where, path) in places.items()}
+
+
 def engine_of(host):
     """Return a record with a line for each thing."""
     with docker.APIClient(host.url) as api:
@@ -184,10 +210,9 @@ def freeze(commit):
         wiki.run("snapshots")
         records |= {f"{host.name}.jsonl": engine_of(host) for host in (laptop.host, web1)}
         records["lock.json"] = lock_messages((laptop.home / "web1").read_text())
-        for name, (container, path) in OWN_FILES.items():
-            records[name] = web1.docker("exec", "--user=rosterd", container, "cat", path)
-    (FROZEN / commit).mkdir()
+        records |= own_files_of(web1)
     for name, text in records.items():
+        (FROZEN / commit / name).parent.mkdir(parents=True, exist_ok=True)
         (FROZEN / commit / name).write_text(text.replace(str(laptop.home), str(Path(CHECKOUT).parent)), "utf-8")
 
 

@@ -1,4 +1,4 @@
-"""Today's rosterctl takes over the projects that 0.5.0 and 0.6.0 have released. freeze.py has recorded their hosts."""
+"""Today's rosterctl takes over the projects of each release from 0.5.0 on. freeze.py has recorded their hosts."""
 
 import gzip
 import json
@@ -27,24 +27,28 @@ from rosterd_ctl.state.history_format import parse_history, text_of
 from rosterd_ctl.state.survey import survey
 from rosterd_node.hosts.config import read_stored
 from tests.compat.frozen_engine import CHECKOUT, FROZEN, Record, content_of, frozen_engine
-from tests.compat.releases import PRESENT, SEVENTH, SIXTH
+from tests.compat.releases import EIGHTH, PRESENT, SEVENTH, SIXTH, sparing
 
 HOSTS = {"ssh://web1": "web1", "ssh://web2": "web2"}
 WIKI = "/var/lib/rosterctl/projects/wiki"
-HISTORY_MODULES = {SIXTH: "rosterd_ctl.history", SEVENTH: "rosterd_ctl.release.stored"}
+HISTORY_IMPORTS = {
+    SIXTH: "from rosterd_ctl.history import history_in, text_of",
+    SEVENTH: "from rosterd_ctl.release.stored import history_in, text_of",
+    EIGHTH: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
+}
 
 REWRITE_AS_RELEASED = """
 import pathlib, sys
-from {module} import history_in, text_of
+{imports}
 for file in map(pathlib.Path, sys.argv[1:]):
     file.write_text(text_of(history_in(file.read_bytes(), file.name)), "utf-8")
 """
 
 
-with_the_wiki = pytest.mark.parametrize("record", [SEVENTH], indirect=True)
+with_the_wiki = pytest.mark.parametrize("record", [SEVENTH, EIGHTH], indirect=True)
 
 
-@pytest.fixture(scope="module", params=[SIXTH, SEVENTH])
+@pytest.fixture(scope="module", params=[SIXTH, SEVENTH, EIGHTH])
 def record(request):
     return FROZEN / request.param
 
@@ -169,7 +173,7 @@ def test_released_client_reads_each_outcome_and_drops_nothing(tmp_path, installe
         file = tmp_path / outcome
         written[file] = text_of(history.begun(release, plan.definitions.placement.layout))
         file.write_text(written[file], encoding="utf-8")
-    installed(record.name).python("-c", REWRITE_AS_RELEASED.format(module=HISTORY_MODULES[record.name]), *written)
+    installed(record.name).python("-c", REWRITE_AS_RELEASED.format(imports=HISTORY_IMPORTS[record.name]), *written)
     for file, text in written.items():
         assert json.loads(file.read_bytes()) == json.loads(text)
 
@@ -194,6 +198,7 @@ def test_printed_history_keeps_its_fields(tmp_path, record, engines):
         ("leave --on {web1} --on {web2}", 2),
     ],
 )
+@pytest.mark.parametrize("record", sparing([SIXTH, SEVENTH, EIGHTH]), indirect=True)
 def test_exit_codes_stay(tmp_path, installed, record, engines, arguments, exit_code):
     """tests/e2e/test_upgrade.py has the commands that change something."""
     for release in (installed(record.name), PRESENT):

@@ -1,6 +1,6 @@
-"""Today's image obeys what rosterctl 0.6.0 has sent to its lock, on the files that 0.6.0 has left. No host is needed.
+"""Today's image obeys what a released rosterctl has sent to its lock, on that release's files. No host is needed.
 
-tests/compat/freeze.py has recorded both. test_upgrade.py has today's rosterctl with the lock of 0.6.0.
+tests/compat/freeze.py has recorded both. test_upgrade.py has today's rosterctl with the lock of a release.
 """
 
 from __future__ import annotations
@@ -19,22 +19,22 @@ from testbed.containers.hosts import attempt, run
 from testbed.containers.lab import needs_lab
 from testbed.polling import until
 from tests.compat.frozen_engine import FROZEN, Record, content_of
-from tests.compat.releases import SEVENTH
+from tests.compat.releases import EIGHTH, SEVENTH, sparing
 
 pytestmark = [needs_lab, pytest.mark.usefixtures("images")]
 
 IMAGE = "rosterd-registrar"
-RECORDED = json.loads((FROZEN / SEVENTH / "lock.json").read_bytes())
 FOLDER, VOLUME = "/var/lib/rosterctl/projects/wiki", "wiki_data"
 
 
 class Wiki:
     """The recorded project under a name of its own, so that no message touches anything else on this engine."""
 
-    def __init__(self, parent: Path) -> None:
+    def __init__(self, parent: Path, commit: str) -> None:
+        self.recorded = json.loads((FROZEN / commit / "lock.json").read_bytes())
         self.name = f"rosterd-test-{uuid4().hex[:8]}"
         self.folder, self.volume, self.lock = parent / self.name, f"{self.name}_data", f"{self.name}-lock"
-        for path, file in Record(FROZEN / SEVENTH / "web1.jsonl").files.items():
+        for path, file in Record(FROZEN / commit / "web1.jsonl").files.items():
             if path.startswith(f"{FOLDER}/") and (content := content_of(file)) is not None:
                 copy = self.folder / Path(path).relative_to(FOLDER)
                 copy.parent.mkdir(parents=True, exist_ok=True)
@@ -44,10 +44,10 @@ class Wiki:
         return text.replace(FOLDER, str(self.folder)).replace(VOLUME, self.volume)
 
     def message(self, kind: str) -> dict:
-        return json.loads(self.renamed(RECORDED["exchanges"][kind]["sent"]))
+        return json.loads(self.renamed(self.recorded["exchanges"][kind]["sent"]))
 
     def lock_command(self) -> list[str]:
-        arguments = [self.renamed(argument) for argument in RECORDED["command"]]
+        arguments = [self.renamed(argument) for argument in self.recorded["command"]]
         arguments[0] = f"--name={self.lock}"
         arguments[arguments.index("-m") - 1] = IMAGE
         return ["docker", "run", "--interactive", *arguments]
@@ -91,9 +91,9 @@ class Lock:
         return lines
 
 
-@pytest.fixture
-def wiki(tmp_path: Path) -> Iterator[Wiki]:
-    project = Wiki(tmp_path)
+@pytest.fixture(params=sparing([SEVENTH, EIGHTH]))
+def wiki(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Wiki]:
+    project = Wiki(tmp_path, request.param)
     yield project
     attempt("docker", "rm", "--force", *run("docker", "ps", "-aq", f"--filter=name={project.name}").split())
     attempt("docker", "volume", "rm", project.volume)
@@ -118,7 +118,7 @@ def test_lock_greets_and_stores_the_history_and_the_ledger(wiki: Wiki) -> None:
     for digest in ("kept", "outdated"):
         (shipped / digest).mkdir(parents=True)
     with locked(wiki) as lock:
-        assert lock.greeting[0] == RECORDED["greeting"][0] == "this guard keeps a ledger\n"
+        assert lock.greeting[0] == wiki.recorded["greeting"][0] == "this guard keeps a ledger\n"
         lock.send(wiki.message("sign of life"))
         lock.send(records)
         assert {name: (wiki.folder / f"{name}.json").read_text() for name in records} == records
@@ -127,7 +127,7 @@ def test_lock_greets_and_stores_the_history_and_the_ledger(wiki: Wiki) -> None:
 
 
 def test_frozen_snapshots_are_listed_and_restored_and_new_ones_are_taken(wiki: Wiki) -> None:
-    frozen = json.loads(wiki.renamed(RECORDED["exchanges"]["snapshot list"]["received"][0]))["copies"]
+    frozen = json.loads(wiki.renamed(wiki.recorded["exchanges"]["snapshot list"]["received"][0]))["copies"]
     assert {snapshot["reason"] for snapshot in frozen} == {"release", "failed", "restore"}
     restore = wiki.message("snapshot restore")
     with locked(wiki) as lock:
