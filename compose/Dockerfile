@@ -78,10 +78,11 @@ RUN apt-get update -qq \
  && install -D -g rosterd -m 0750 /usr/bin/setpriv /usr/local/libexec/setpriv \
  && setcap cap_net_bind_service+p /usr/local/libexec/setpriv \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/cache/ldconfig/* /var/log/* /usr/share/doc/* /etc/haproxy \
- && printf '#!/bin/sh\nexec /opt/venv/bin/python -m rosterd "$@"\n' >/usr/local/bin/rosterd && chmod 755 /usr/local/bin/rosterd
+ && printf '[supervisorctl]\nserverurl=unix:///run/node/supervisor.sock\n' >/etc/supervisord.conf
 USER rosterd
 ENV NODE_PYTHON=/opt/venv/bin/python \
     SERF_ROLE=balancer \
+    SERF_SNAPSHOT_FILE=/var/lib/rosterd/serf.snapshot \
     ROSTERD_SETTINGS=/etc/rosterd/rosterd.toml \
     ROSTERD_LOG__FORMAT=json \
     ROSTERD_POLICY__STABLE_ADDRESSES=false \
@@ -98,7 +99,8 @@ COPY --chown=root daemon daemon/
 USER root
 # With a fixed order of sets, two builds write the same fragments.
 RUN /opt/venv/bin/python -m compileall -q --invalidation-mode unchecked-hash daemon haproxy \
- && PYTHONHASHSEED=0 /opt/venv/bin/python -B -m rosterd.config.precompile
+ && PYTHONHASHSEED=0 /opt/venv/bin/python -B -m rosterd.config.precompile \
+ && install haproxy/bin/rosterd haproxy/bin/serf /usr/local/bin/
 USER rosterd
 EXPOSE 80 1936
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["python3", "-S", "-m", "rosterd_node.healthy", "http://127.0.0.1:9780/readyz"]

@@ -32,7 +32,7 @@ from typing import TYPE_CHECKING
 
 from rosterd_node.declaration import is_list
 from rosterd_node.endpoints import HIGHEST_PORT, is_address, port_of
-from rosterd_node.tags import KEY, KEY_RULE, TagError, misread, plain_name
+from rosterd_node.tags import BALANCER, KEY, KEY_RULE, TagError, misread, plain_name
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -70,6 +70,14 @@ class AgentSettings:
     keyring: Path | None = None
     doubts: tuple[str, ...] = ()
     """What would be misread, each with its variable and the remedy; an agent can start in spite of it."""
+
+    @property
+    def has_gossip_key(self) -> bool:
+        return bool(self.keyring or self.encrypt_key)
+
+    @property
+    def is_keyless_balancer(self) -> bool:
+        return self.role == BALANCER and not self.has_gossip_key
 
 
 def read_settings(environ: Mapping[str, str]) -> AgentSettings:

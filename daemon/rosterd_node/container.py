@@ -1,6 +1,7 @@
 """Starts a node in a container: creates its folders and keys, and then runs supervisord in this process.
 
     python -m rosterd_node.container DEFINITION [COMMAND...]     such as webapp/supervisord.conf
+    python -m rosterd_node.container PROGRAM [ARGUMENT...]       such as `rosterd check`, in place of the node
 
 A definition that runs any app, `app.conf`, takes the app's command from NODE_COMMAND: that is COMMAND, quoted.
 Places and keys are named by the environment, as compose/Dockerfile sets it. Rules:
@@ -100,15 +101,24 @@ def prepare(environ: Mapping[str, str]) -> dict[str, str]:
     own = {"NODE": node, "NODE_SPOOL": str(spool), "LOGS_HOST": collector or ""}
     own["LOGS_FORWARD"] = "on" if collector else "off"
     own["LOGS_HOST_IF_FOUND"] = COLLECTOR if collector is None else ""
-    if environ.get("SERF_ENCRYPT_KEY_FILE"):
-        keyring = Path(environ["NODE_RUN"]) / "keyring"
-        write_keyring(keyring, Path(environ["SERF_ENCRYPT_KEY_FILE"]).read_text(encoding="utf-8-sig"))
-        own["SERF_KEYRING_FILE"] = str(keyring)
+    own |= _prepare_gossip(environ)
     if environ.get("NODE_HOST"):
         own["NODE_ADDRESS"] = address_of(environ["NODE_HOST"])
     elif not environ.get("SERF_ADVERTISE"):
         own["SERF_ADVERTISE"] = address_towards(re.findall(r"[^\s,;]+", environ.get("SERF_JOIN", "")))
     return {**environ, **own}
+
+
+def _prepare_gossip(environ: Mapping[str, str]) -> dict[str, str]:
+    """Write the agent's keyring if there is a gossip key, and return the variables that depend on that."""
+    if environ.get("SERF_ENCRYPT_KEY_FILE"):
+        keyring = Path(environ["NODE_RUN"]) / "keyring"
+        write_keyring(keyring, Path(environ["SERF_ENCRYPT_KEY_FILE"]).read_text(encoding="utf-8-sig"))
+        return {"SERF_KEYRING_FILE": str(keyring)}
+    is_keyless_balancer = environ.get("SERF_ROLE") == "balancer" and not environ.get("SERF_KEYRING_FILE")
+    if is_keyless_balancer and "NODE_PARTS" in environ:
+        return {"NODE_PARTS": f"{environ['NODE_PARTS']} {environ['NODE_HOME']}/haproxy/keyless.conf"}
+    return {}
 
 
 def _follow_host(environ: Mapping[str, str]) -> dict[str, str]:
@@ -276,13 +286,16 @@ def write_keyring(path: Path, key: str) -> None:
 def main() -> None:
     """Prepare the node, and replace this process by supervisord."""
     signal.signal(signal.SIGTERM, _end)
+    _, definition, *command = sys.argv
+    if not Path(definition).is_file() and shutil.which(definition):
+        # Nothing is prepared, since a one-off container may share the volume of a running balancer.
+        os.execvp(definition, [definition, *command])  # noqa: S606  the container's own command
     try:
         os.environ.update(prepare(os.environ))
     except (OSError, ValueError) as error:
         sys.stderr.write(f"container: {error}\n")
         sys.exit(EXIT_CANNOT)
     program = os.environ.get("NODE_SUPERVISORD", SUPERVISORD)
-    _, definition, *command = sys.argv
     if command:
         os.environ["NODE_COMMAND"] = shlex.join(command)
     sys.argv = [program, "-c", definition]

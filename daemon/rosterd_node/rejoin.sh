@@ -4,6 +4,7 @@
 #
 # Serf's own retry_join ends at its first success, and Serf stops looking for a failed member after reconnect_timeout.
 # This script ends with the process that started it. It reads SERF_ROLE, SERF_RPC_ADDRESS and SERF_RPC_AUTH_FILE.
+# After a restart, serf_agent.py adds FORMER_MEMBERS or FORMER_NAME.
 set -fu
 
 FIRST_PAUSE_S=2
@@ -58,7 +59,31 @@ pause() { # SECONDS: fails as soon as the parent has ended
     [ $? = 124 ]
 }
 
-if [ $# = 0 ]; then
+join_former_members() { # until the agent has company
+    while pause "$FIRST_PAUSE_S"; do
+        for endpoint in $FORMER_MEMBERS; do
+            [ "$(call_agent members -status=alive | wc -l)" -le 1 ] || return 0
+            call_agent join -- "$endpoint"
+        done
+        pause "$LONGEST_PAUSE_S" || return 0
+    done
+}
+
+# Serf dials a failed member only by chance, every 30 s. Until the failure it probes it every second.
+join_probers_of_former_name() { # for the 30 s that a call may take
+    until call_agent members; do pause 0.5 || return 0; done
+    call_agent monitor -log-level=warn | while read -r line; do
+        case $line in
+            *"Got ping for unexpected node '$FORMER_NAME' from="*) call_agent join -- "${line##*from=}" ;;
+        esac
+    done
+}
+
+if [ -n "${FORMER_MEMBERS:-}" ]; then
+    join_former_members &
+elif [ -n "${FORMER_NAME:-}" ]; then
+    join_probers_of_former_name &
+elif [ $# = 0 ]; then
     echo 'usage: rosterd-rejoin SEED...: name the gossip address of at least one balancer' >&2
     exit 2
 fi

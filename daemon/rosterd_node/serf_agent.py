@@ -5,9 +5,9 @@ The variables are those of agent_settings.py. Rules:
 - Every start is a new incarnation with a name of its own: NODE and a random suffix. Serf would refuse a name that it
   still holds for alive, and hide for long one that it holds for failed.
 - The node's own address is left out of the join list: Serf would join itself and never try again.
-- With a snapshot the agent joins again the members that it knew: the others do not look for a node that has left. Serf
-  would do so itself, and take its own last name for another member. Without a gossip key it joins only its seeds, since
-  a remembered address may be in another cluster by now.
+- With a snapshot the agent joins again the members that it knew: the others do not look for a node that has left.
+- Without a gossip key it dials none of them, since a remembered address may be in another cluster by now. Such a
+  balancer stops without leaving, so that the others look for it, and joins those that probe its former name.
 - Serf tries the seeds only until its first join. After that `rejoin.sh` does, a shell that ends with the agent.
 - Tags live in a file, so that an operator's `serf tags` (say `state=drain`) outlives a crash of the agent. What the
   environment says of `node`, `role` and `port` always wins; its further tags are only where a node begins.
@@ -32,10 +32,12 @@ import socket
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from rosterd_node import log_relay, state_handler
+from rosterd_node import log_relay, serf_snapshot, state_handler
 from rosterd_node.agent_settings import GOSSIP_PORT, AgentSettings, AgentSettingsError, read_settings
 from rosterd_node.declaration import PROTECTED, PROTECTIONS, with_protected_mark
 from rosterd_node.endpoints import join_endpoint, split_endpoint
@@ -50,6 +52,8 @@ if TYPE_CHECKING:
 LONGEST_SERVICE_WAIT_S = 10.0
 SERVICE_POLL_S = 0.02
 ADDRESS_POLL_S = 0.5
+MAX_REMEMBERED = 64
+CONNECT_WITHIN_S = 0.3
 EXIT_SETTINGS = 2
 REJOIN = Path(__file__).with_name("rejoin.sh")
 
@@ -86,6 +90,8 @@ def agent_config(
         config["event_handlers"] = [f"query:{state_handler.QUERY}={program}", *handlers]
     if settings.advertise and not settings.address:
         config["advertise"] = join_endpoint(settings.advertise, settings.gossip_port)
+    if settings.is_keyless_balancer:
+        config |= {"leave_on_terminate": False, "skip_leave_on_interrupt": True}
     if settings.snapshot:
         config |= {"snapshot_path": str(settings.snapshot), "rejoin_after_leave": True}
     if settings.rpc_auth:
@@ -163,19 +169,6 @@ def others(entries: Iterable[str], own_addresses: frozenset[str], gossip_port: i
     return list(found)
 
 
-def last_members(snapshot: str) -> list[str]:
-    """Return the gossip addresses of the members that were alive at the end of Serf's snapshot."""
-    alive: dict[str, str] = {}
-    for line in snapshot.splitlines():
-        kind, _, rest = line.partition(": ")
-        if kind == "alive":
-            name, _, address = rest.rpartition(" ")
-            alive[name] = address
-        elif kind == "not-alive":
-            alive.pop(rest, None)
-    return list(dict.fromkeys(alive.values()))
-
-
 # --- 2: this machine --------------------------------------------------------------------------------------------
 
 
@@ -203,18 +196,6 @@ def is_own(address: str) -> bool:
         except OSError:  # no route leads to the address
             return False
         return str(trial.getsockname()[0]) == address
-
-
-def remembered_members(path: Path | None) -> list[str]:
-    """Return the members that this node's last agent knew, without itself. The file is removed before Serf reads it."""
-    if path is None:
-        return []
-    try:
-        known = last_members(path.read_text(encoding="utf-8", errors="replace"))
-        path.unlink()
-    except OSError:
-        return []
-    return [one for one in known if not is_own(split_endpoint(one, GOSSIP_PORT)[0])]
 
 
 def remembered_tags(path: Path) -> dict[str, str]:
@@ -291,22 +272,59 @@ def wait_for_address(address: str) -> None:
         time.sleep(ADDRESS_POLL_S)
 
 
-def first_contacts(settings: AgentSettings) -> tuple[str, ...]:
-    """Return the nodes to join at the start: the seeds, and with a gossip key the members that the last agent knew."""
-    remembered = remembered_members(settings.snapshot)
-    if settings.keyring or settings.encrypt_key:
-        return (*settings.join, *remembered)
-    if settings.snapshot:
-        sys.stderr.write("serf agent: SERF_SNAPSHOT_FILE has no effect without a gossip key: set one\n")
-    return settings.join
+class WayBack(NamedTuple):
+    """How an agent finds the cluster of the last one, apart from its seeds."""
+
+    listening: Sequence[str] = ()
+    """Members to join at once."""
+    silent: Sequence[str] = ()
+    """Members to try while the agent is alone. It makes one join at a time, and each of these holds it for seconds."""
+    former_name: str = ""
+    """A member that probes this name is in that cluster."""
 
 
-def start_rejoining(settings: AgentSettings) -> None:
-    """Start the shell that joins the seeds again after an outage. It resolves their names at each attempt."""
+def way_back(settings: AgentSettings, remembered: Mapping[str, str]) -> WayBack:
+    """Sort the remembered members by how they may be used, and say so if they may not."""
+    own_names = [name for name, endpoint in remembered.items() if _is_own_endpoint(endpoint, settings)]
+    if settings.has_gossip_key:
+        endpoints = [endpoint for name, endpoint in remembered.items() if name not in own_names][-MAX_REMEMBERED:]
+        with ThreadPoolExecutor(MAX_REMEMBERED) as threads:
+            listens = dict(zip(endpoints, threads.map(_listens, endpoints), strict=True))
+        return WayBack([each for each in listens if listens[each]], [each for each in listens if not listens[each]])
+    if not settings.is_keyless_balancer:
+        if settings.snapshot:
+            sys.stderr.write("serf agent: SERF_SNAPSHOT_FILE has no effect without a gossip key: set one\n")
+        return WayBack()
+    if own_names:
+        return WayBack(former_name=own_names[0])  # later ones are older agents that it had heard of
+    if len(remembered) > 1:
+        sys.stderr.write(
+            "serf agent: this balancer has a new address, and without a gossip key it dials only its seeds: "
+            "if nodes are missing, run `serf join BALANCER` on one of them, and list some nodes in SERF_JOIN\n"
+        )
+    return WayBack()
+
+
+def _is_own_endpoint(endpoint: str, settings: AgentSettings) -> bool:
+    address, port = split_endpoint(endpoint, GOSSIP_PORT)
+    return port == settings.gossip_port and (address == settings.address or is_own(address))
+
+
+def _listens(endpoint: str) -> bool:
+    try:
+        socket.create_connection(split_endpoint(endpoint, GOSSIP_PORT), CONNECT_WITHIN_S).close()
+    except OSError:
+        return False
+    return True
+
+
+def start_rejoining(settings: AgentSettings, way: WayBack) -> None:
+    """Start the shell that makes the joins which Serf would not. It resolves the seeds' names at each attempt."""
     seeds = [join_endpoint(*split_endpoint(seed, settings.gossip_port)) for seed in settings.join]
-    if seeds:
+    if seeds or way.silent or way.former_name:
+        environ = os.environ | {"FORMER_MEMBERS": " ".join(way.silent), "FORMER_NAME": way.former_name}
         nowhere = subprocess.DEVNULL  # the agent logs each join itself
-        subprocess.Popen(["/bin/sh", REJOIN, *seeds], stdin=nowhere, stdout=nowhere, stderr=nowhere)  # noqa: S603
+        subprocess.Popen(["/bin/sh", REJOIN, *seeds], env=environ, stdin=nowhere, stdout=nowhere, stderr=nowhere)  # noqa: S603
 
 
 def main() -> None:
@@ -322,11 +340,15 @@ def main() -> None:
         sys.exit(EXIT_SETTINGS)
     if os.environ.get("NODE_ADDRESS_NOTE") and settings.address:
         wait_for_address(settings.address)
-    join = others(first_contacts(settings), own_addresses(settings.address), settings.gossip_port, resolve_host)
+    remembered = serf_snapshot.read(settings.snapshot) if settings.snapshot else {}
+    if settings.snapshot and not serf_snapshot.renew(settings.snapshot, remembered):
+        settings = replace(settings, snapshot=None)
+    way = way_back(settings, remembered)
+    join = others((*way.listening, *settings.join), own_addresses(settings.address), settings.gossip_port, resolve_host)
     config_file = write_agent_files(settings.run, agent_config(settings, secrets.token_hex(3), join), tags)
     if settings.port is not None:
         wait_for_service(settings.address or "127.0.0.1", settings.port)
-    start_rejoining(settings)
+    start_rejoining(settings, way)
     log_relay.start()
     os.execv(serf, [serf, "agent", f"-config-file={config_file}"])  # noqa: S606  replaces this process by the agent
 

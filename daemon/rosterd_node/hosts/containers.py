@@ -120,6 +120,7 @@ def balancer(image: str, host: config.HostConfig, *, has_ipv6: bool, proxies: It
             f"SERF_GOSSIP_PORT={config.BALANCER_GOSSIP_PORT}",
             f"SERF_JOIN={host.address}:{config.GOSSIP_PORT}",
             f"ROSTERD_SERF__SEEDS={host.address}:{config.GOSSIP_PORT}",
+            "SERF_SNAPSHOT_FILE=",  # the host's agent is its way back, and in an upgrade two balancers share the volume
             "ROSTERD_POLICY__STABLE_ADDRESSES=true",
             "HAPROXY_CLOSE_IDLE=true",
             "LOGS_FORMAT=json",

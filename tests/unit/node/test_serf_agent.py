@@ -4,24 +4,24 @@ import base64
 import json
 import os
 import shlex
+import socket
 import stat
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import pytest
 
-from rosterd_node import state_handler
+from rosterd_node import serf_snapshot, state_handler
 from rosterd_node.agent_settings import AgentSettings, AgentSettingsError, read_settings
 from rosterd_node.serf_agent import (
+    WayBack,
     agent_config,
     agent_tags,
-    first_contacts,
     is_own,
-    last_members,
     others,
     own_addresses,
-    remembered_members,
     remembered_tags,
+    way_back,
     write_private,
 )
 
@@ -294,24 +294,40 @@ leave
 """
 
 
-def test_members_at_the_end_of_a_snapshot_are_those_that_were_alive() -> None:
-    assert last_members(SNAPSHOT) == ["10.0.0.3:7946", "127.0.0.1:7946"]
+LAST = {"web2-bb": "10.0.0.3:7946", "here-cc": "127.0.0.1:7946", "web2-dd": "10.0.0.3:7946"}
 
 
-def test_agent_joins_the_last_known_members_except_itself(tmp_path: Path) -> None:
-    """Serf would take its own last name for another member, join itself, and stay alone."""
+@pytest.mark.parametrize("cut_short", ["", "alive: web3 10.0.", "alive: web3 10.0.0.1", "\0\0\0"])
+def test_members_at_the_end_of_a_snapshot_are_those_that_were_alive(cut_short: str) -> None:
+    assert serf_snapshot.last_members(SNAPSHOT + cut_short) == LAST
+
+
+@pytest.mark.parametrize(
+    ("later", "expected"),
+    [
+        ("alive: me 10.0.0.9:1\n", LAST),
+        ("alive: me 10.0.0.9:1\nalive: web 10.0.0.8:1\nnot-alive: web\n", {"me": "10.0.0.9:1"}),
+    ],
+)
+def test_members_are_remembered_until_an_agent_has_met_others(tmp_path, later, expected):
     file = tmp_path / "snapshot"
-    file.write_text(SNAPSHOT, encoding="utf-8")
-    assert remembered_members(file) == ["10.0.0.3:7946"]
-    assert remembered_members(file) == []
-    assert remembered_members(None) == []
+    assert serf_snapshot.renew(file, LAST)
+    file.write_text(file.read_text() + later)
+    assert serf_snapshot.read(file) == expected
 
 
-@pytest.mark.parametrize(("key", "remembered"), [(KEY, ("10.0.0.3:7946",)), (None, ())])
-def test_remembered_members_are_joined_only_with_a_gossip_key(environ, tmp_path, key, remembered):
-    (tmp_path / "snapshot").write_text(SNAPSHOT, encoding="utf-8")
-    settings = read_settings({**environ, "SERF_JOIN": "seed", "SERF_SNAPSHOT_FILE": str(tmp_path / "snapshot")})
-    assert first_contacts(replace(settings, encrypt_key=key)) == ("seed", *remembered)
+def test_remembered_members_are_dialled_only_with_a_gossip_key(environ):
+    settings = read_settings(environ)
+    with socket.create_server(("127.0.0.1", 0)) as member, socket.socket() as gone:
+        gone.bind(("127.0.0.1", 0))
+        listening, silent = (f"127.0.0.1:{each.getsockname()[1]}" for each in (member, gone))
+        remembered = {"here-cc": "127.0.0.1:7946", "gone": silent, "web": listening}
+        assert way_back(settings, remembered) == WayBack()
+        assert way_back(replace(settings, role="balancer"), remembered) == WayBack(former_name="here-cc")
+        member.settimeout(0)
+        with pytest.raises(BlockingIOError):
+            member.accept()
+        assert way_back(replace(settings, encrypt_key=KEY), remembered) == WayBack([listening], [silent])
 
 
 def test_address_of_the_machine_is_its_own() -> None:

@@ -1,0 +1,74 @@
+"""A balancer's agent has no seeds, and stock agents have joined it. tests/e2e/test_own_config.py has the container."""
+
+import os
+import signal
+import subprocess
+import sys
+from contextlib import contextmanager
+
+import pytest
+
+from testbed.loopback import GOSSIP_PORT, RPC_PORT, free_address
+from testbed.polling import until
+from testbed.serf_agent import SerfAgent
+from tests.support.node_machine import KEY
+
+
+def members_of(address):
+    command = ["serf", "members", "-status=alive", f"-rpc-addr={address}:{RPC_PORT}"]
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+
+
+@contextmanager
+def balancer_agent(folder, address, key, snapshot="snapshot"):
+    (folder / "key").write_text(KEY)
+    environ = os.environ | {
+        "NODE": "lb",
+        "NODE_RUN": str(folder),
+        "NODE_ADDRESS": address,
+        "SERF_ROLE": "balancer",
+        "SERF_RPC_ADDRESS": f"{address}:{RPC_PORT}",
+        "SERF_ENCRYPT_KEY_FILE": str(folder / "key") if key else "",
+        "SERF_SNAPSHOT_FILE": str(folder / snapshot),
+    }
+    command = [sys.executable, "-m", "rosterd_node.serf_agent"]
+    with (folder / "log").open("w") as log, subprocess.Popen(command, env=environ, stdout=log, stderr=log) as process:
+        try:
+            until(lambda: "alive" in members_of(address), "the agent", details=(folder / "log").read_text)
+            yield
+        finally:
+            process.send_signal(signal.SIGINT)
+
+
+def stock_agent(folder, key):
+    """It suspects a silent member for long, and never dials a failed one, so neither load nor chance decides a test."""
+    settings = {"profile": "wan", "reconnect_interval": "1h"}
+    return SerfAgent(free_address(), folder / "web", name="web", encrypt_key=key, settings=settings)
+
+
+@pytest.mark.parametrize("key", [KEY, None], ids=["key", "no-key"])
+def test_stock_agent_is_back_after_a_restart(tmp_path, key):
+    address = free_address()
+    with stock_agent(tmp_path, key) as web:
+        with balancer_agent(tmp_path, address, key):
+            web.join_now(f"{address}:{GOSSIP_PORT}")
+        with balancer_agent(tmp_path, address, key):
+            until(lambda: f"joining: [{web.gossip}]" in (tmp_path / "log").read_text(), "the join")
+            until(lambda: "web" in members_of(address), "the stock agent")
+
+
+def test_member_that_was_away_during_two_starts_is_joined_later(tmp_path):
+    address, web = free_address(), stock_agent(tmp_path, KEY)
+    with web, balancer_agent(tmp_path, address, KEY):
+        web.join_now(f"{address}:{GOSSIP_PORT}")
+    with balancer_agent(tmp_path, address, KEY):
+        pass
+    with balancer_agent(tmp_path, address, KEY), web:
+        until(lambda: "web" in members_of(address), "the stock agent", 60)
+
+
+@pytest.mark.parametrize("snapshot", ["missing/snapshot", "folder"])
+def test_agent_starts_with_a_snapshot_that_cannot_be_written(tmp_path, snapshot):
+    (tmp_path / "folder").mkdir()
+    with balancer_agent(tmp_path, free_address(), KEY, snapshot):
+        assert "SERF_SNAPSHOT_FILE" in (tmp_path / "log").read_text()
