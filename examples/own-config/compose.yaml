@@ -1,0 +1,24 @@
+services:
+  balancer:
+    image: rosterd-balancer
+    ports: ["${HTTP_PORT:-80}:80"]
+    environment:
+      ROSTERD_OVERRIDES: /etc/rosterd/local/rosterd.toml
+      ROSTERD_PROXY__TEMPLATE_FILE: /etc/rosterd/local/haproxy.cfg.j2
+      SERF_ENCRYPT_KEY_FILE: /run/secrets/gossip_key  # "" in a cluster that has no key
+      LOGS_FORMAT: json
+      HAPROXY_CLOSE_IDLE: "true"
+    volumes: ["./rosterd:/etc/rosterd/local:ro", "state:/var/lib/rosterd"]
+    secrets: [gossip_key]
+    networks: {default: {aliases: [cluster]}}  # balancers find each other by this name
+    restart: unless-stopped
+    stop_grace_period: 60s
+  web:
+    build: web
+    command: serf agent -tag role=web -retry-join=balancer -retry-interval=1s -encrypt=${GOSSIP_KEY}
+    stop_signal: SIGINT  # the agent leaves; SIGTERM would look like a crash
+    restart: unless-stopped
+secrets:
+  gossip_key: {environment: GOSSIP_KEY}
+volumes:
+  state:
