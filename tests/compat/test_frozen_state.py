@@ -1,0 +1,60 @@
+"""What 0.7.0 has begun to store on a host opens whole. freeze.py has recorded it from a running host."""
+
+import asyncio
+import json
+import shutil
+from dataclasses import asdict
+from pathlib import Path
+
+import pytest
+
+from rosterd.proxy.referenced_files.references import Reference
+from rosterd.proxy.referenced_files.store import Store
+from rosterd.proxy.referenced_files.versions import read_version
+from rosterd.serf.missing_search import MissingSearch
+from rosterd_node.hosts import config, twins
+from tests.compat.frozen_engine import FROZEN
+from tests.compat.releases import EIGHTH
+
+
+@pytest.fixture
+def state(tmp_path):
+    return shutil.copytree(FROZEN / EIGHTH, tmp_path / "state")
+
+
+def test_missing_node_can_be_given_up_and_keeps_its_other_fields(state):
+    file = state / "missing-nodes.json"
+    (before,) = json.loads(file.read_bytes())["machines"]
+
+    async def give_up():
+        has_read = asyncio.Event()
+        search = MissingSearch(join=None, interval_s=1, warning_s=1, state_dir=state, latest=has_read.set, show=print)
+        running = asyncio.create_task(search.run())
+        await asyncio.wait_for(has_read.wait(), 60)
+        assert await search.give_up("web2")
+        running.cancel()
+
+    asyncio.run(give_up())
+    (after,) = json.loads(file.read_bytes())["machines"]
+    assert after.items() >= (before | {"is_given_up": True}).items()
+
+
+def test_admissions_open_whole(state):
+    admissions = twins.parse_admissions(config.read_stored(state / config.ADMISSIONS.name)["hosts"])
+    assert admissions == {
+        "web1": twins.Admission(number=1798729991, address="10.213.112.11"),
+        "web2": twins.Admission(number=1798729997, address="10.213.112.12"),
+    }
+
+
+def test_loaded_files_keep_their_digests_and_their_last_good_copies(state):
+    """With another digest, an upgrade would take each file for changed, and reload."""
+    store = Store(state / "haproxy.cfg", state)
+    record = store.read_record()
+    assert (asdict(record) | {"version": 1}).items() >= json.loads((state / "loaded-files.json").read_bytes()).items()
+    assert len(record.good) == 2
+    copies = {name: store.copy_path(name, digest) for name, digest in record.good.items()}
+    store.prune(copies.values())
+    for name, copy in copies.items():
+        original = shutil.copyfile(copy, state / Path(name).name)
+        assert read_version(Reference(name, original, state), None, lambda *_: None).digest == record.loaded[name]
