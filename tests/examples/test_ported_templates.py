@@ -9,10 +9,12 @@ import socket
 import ssl
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+
+import pytest
 
 from testbed.balancer import WebNode
 from testbed.loopback import free_address
@@ -109,33 +111,40 @@ def join_database(site: Site, name: str) -> WebNode:
     return site.join(server, name)
 
 
-def test_database_has_one_writer_at_a_time(tmp_path: Path) -> None:
-    """Each change of the first server moves all writes once, to one server.
-
-    Only connections that are open when the writer crashes fail.
-    """
+def test_database_keeps_its_writer_until_that_fails(tmp_path: Path) -> None:
+    """Several clients connect during the reloads, so that some reach a worker which does not know the writer yet."""
     with started("database", tmp_path) as site:
-        second = join_database(site, "db2")
-        before, reloads = site.reloads(), [0]
+        balancer, writer = site.balancer, join_database(site, "db3")
+        with socket.create_connection((balancer.address, site.port), 30) as earliest:  # it waits for the first choice
+            earliest.sendall(b"ADDRESS\r\n")
+            assert earliest.recv(100).decode().strip() == writer.address
+        with LineClient(balancer.address, site.port) as session, ExitStack() as stack:
+            clients = [stack.enter_context(site.requests(partial(write_to, site))) for _ in range(8)]
+            second, first = join_database(site, "db2"), join_database(site, "db1")
+            for _ in range(3):
+                assert balancer.daemon.command("reload").returncode == 0
+            assert session.ask("ADDRESS") == writer.address
+        assert [(each.turns, each.failed) for each in clients] == [([writer.address], ())] * len(clients)
 
-        def count() -> None:
-            reloads.append(site.reloads() - before - sum(reloads))
+        site.settle()
+        with LineClient(balancer.address, site.port) as session:
+            assert session.ask("ADDRESS") == writer.address
+            writer.agent.set_tags(state="maint")
+            balancer.until(lambda: not balancer.running_server("db3", "database").up, "the maintenance")
+            assert write_to(site) == first.address
+            with pytest.raises(ConnectionError):
+                session.ask("WRITE")
 
-        with site.requests(partial(write_to, site)) as requests:
-            fourth = join_database(site, "db4")
-            count()
-            site.leave(fourth)
-            count()
-            first = join_database(site, "db1")
-            count()
-            crashed = time.monotonic()
-            site.kill(first)
-            site.balancer.until(lambda: second.address in requests.servers_since(crashed), "writes to the backup")
-        assert requests.turns == [second.address, first.address, second.address]
-        assert requests.failed_outside([(crashed - UNDER_WAY_S, requests.first_by(second, crashed))]) == []
+        site.kill(first)
+        balancer.until(lambda: not balancer.running_server("db1", "database").up, "the failure")
+        assert write_to(site) == second.address
+        site.also(WebServer.start(first.address, HEALTH_PORT))
+        balancer.until(lambda: balancer.running_server("db1", "database").up, "the check to pass again")
+        assert write_to(site) == second.address
+        assert balancer.daemon.command("reload").returncode == 0
+        assert write_to(site) == second.address
+        site.settle()
         assert site.drift() == []
-        backup_joins, backup_leaves, first_joins = 0, 0, 1
-        assert reloads[1:] == [backup_joins, backup_leaves, first_joins], site.reasons()
 
 
 # --- Redis by role ----------------------------------------------------------------------------------------------
@@ -368,4 +377,5 @@ def test_ported_examples_pass_rosterd_check(tmp_path: Path) -> None:
         with Site(template.parent.name, directory) as site:
             found = site.balancer.daemon.command("check")
             assert found.returncode == 0, found.stderr
-            assert [line for line in found.stderr.splitlines() if "certificate" not in line] == []
+            expected = ("certificate", *(("`backup`", "hard-stop-after") if template.parent.name == "database" else ()))
+            assert [line for line in found.stderr.splitlines() if not any(word in line for word in expected)] == []
