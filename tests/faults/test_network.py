@@ -136,3 +136,22 @@ def test_high_health_score_of_the_agent_engages_the_guard(tmp_path: Path, stack:
     is_back(balancer, webs)
     assert balancer.daemon.wait_event("guard.released", mark)["was"].startswith("the local agent's health score is ")
     assert {held["server"] for held in balancer.daemon.events("server.kept", mark)} == names
+
+
+def test_drain_and_status_name_blocked_udp(tmp_path: Path, stack: ExitStack) -> None:
+    island = stack.enter_context(Island())
+    balancer = stack.enter_context(Balancer(tmp_path, island=island))
+    balancer.start()
+    web, daemon = balancer.add_web(island.outside()), balancer.daemon
+    balancer.wait_served(web)
+    assert daemon.command("status", "--check").returncode == 0
+
+    island.drop_gossip(("udp",))
+    assert f"UDP port 7946 of {web.address}" in daemon.command("drain", "--force", "--timeout=1", web.name).stderr
+    balancer.until(lambda: daemon.status()["blocked_udp"], "the status to name UDP")
+    status = daemon.command("status", "--check")
+    assert status.returncode == 1
+    assert "UDP port 7946" in " ".join(status.stdout.split())
+
+    island.restore_gossip(("udp",))
+    balancer.until(lambda: not daemon.status()["blocked_udp"], "the problem to end")

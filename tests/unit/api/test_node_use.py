@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from rosterd.api.node_use import CheckTiming, server_names, use_of
+from rosterd.model import ProxyOptions
 from rosterd.policy import PolicyInput, decide
 from rosterd.proxy.server_use import ServerStat, WorkerUse
 from rosterd.settings import PolicySettings
@@ -64,3 +65,21 @@ def test_node_is_not_back_while_the_decision_still_drains_it(tags, is_back):
     before = table_of(record("web-1", "10.0.0.1", **tags))
     decision = decide(before, (NODES,), PolicyInput(served={}, answering={}, health_score=0), PolicySettings(), 0)
     assert (use(replace(UP, weight=0), decision=decision).not_back == "") is is_back
+
+
+@pytest.mark.parametrize(
+    ("persistence", "changes", "reloaded_s", "is_idle"),
+    [
+        ("cookie", {}, 99, False),
+        ("stick", {}, 99, False),
+        ("", {}, 1, True),
+        ("cookie", {"unused_s": 10}, 99, True),
+        ("cookie", {"is_addressed": False}, 99, True),
+        ("cookie", {"is_addressed": False}, 1, False),
+        ("cookie", {"status": "MAINT"}, 1, True),
+    ],
+)
+def test_drained_server_is_idle_once_sticky_clients_stay_away(persistence, changes, reloaded_s, is_idle):
+    stat = replace(ServerStat("nodes", "drained", "UP", 0, 0, is_addressed=True, unused_s=3), **changes)
+    workers, proxies = [WorkerUse(1, False, (stat,), 0, reloaded_s)], {"nodes": ProxyOptions(persistence=persistence)}
+    assert (use_of(at_work(), CheckTiming({}, 60), workers, "drained", (), proxies).not_idle == "") is is_idle

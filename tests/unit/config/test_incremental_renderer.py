@@ -40,6 +40,12 @@ PARTS = (
 SEPARABLE = {
     "shipped": SHIPPED,
     "by name": with_option("{{ ' backup' if server.name.endswith('4') }}"),
+    "between static backups": WHOLE_TEMPLATE.replace(
+        LOOP, "default-server backup\nserver z 10.9.9.8:80\n" + LOOP
+    ).replace("{% endfor %}", "{% endfor %}\nserver a 10.9.9.9:80\n", 1),
+    "all backups at times": with_option(" backup").replace(
+        LOOP, "{{ 'option allbackups' if services[1].servers }}\n" + LOOP
+    ),
     "by weight": with_option("{{ ' backup' if server.weight < 8 }}"),
     "by the order of services": with_option("{{ ' backup' if not first }}").replace(
         LOOP, "{% set first = loop.first %}\n" + LOOP

@@ -532,3 +532,35 @@ class TestHostNames:
         assert added.contents.hosts == {"b": "nodes"}
         gone = added.after([HostChange("nodes", "b", self.PATH, "del")], desired(of))
         assert gone.contents == text.contents
+
+
+# --- the order of backups ---------------------------------------------------------------------------------------
+
+
+def reversed_plan(source, weight=100, on_text="reload"):
+    """Return what is planned for an HAProxy that has two servers in the opposite order."""
+    of = blueprint(source, on_text=on_text)
+    both = desired(of, server(1, weight), server(2))
+    return next_plan(situation(of, both, both, running=replace(runs(both), order={"nodes": ("web-2", "web-1")})))
+
+
+@pytest.mark.parametrize(
+    ("before", "option", "weight", "reloads"),
+    [
+        ("", " backup", 100, True),
+        ("", " backup", 0, False),
+        ("", " cookie backup", 100, False),
+        ("default-server backup\n", "", 100, True),
+        ("default-server backup\n", " no-backup", 100, False),
+        ("option allbackups\n", " backup", 100, False),
+        ("option allbackups\nno option allbackups\n", " backup", 100, True),
+    ],
+)
+def test_order_is_a_reason_to_reload_only_where_it_chooses_the_server(before, option, weight, reloads):
+    assert isinstance(reversed_plan(template_of(before=before, option=option), weight).plan, Reload) is reloads
+
+
+def test_order_is_only_reported_where_text_causes_no_reload():
+    planned = reversed_plan(template_of(option=" backup"), on_text="warn")
+    assert not isinstance(planned.plan, Reload)
+    assert "web-1 belongs before web-2" in planned.left[0].detail
