@@ -428,6 +428,19 @@ def _url_explanation(report: Report, url: str, what_if: str, client: Address | N
     }
 
 
+def _route_stage(report: Report, service: ServiceSettings, found: list[tuple[Route, str | None]]) -> Stage:
+    """Say why a request reaches this service; `found` are the routes that match it, with the winner first."""
+    (route, _), name = found[0], service.name
+    beaten = "; ".join(f"{other} ({owner})" for other, owner in found[1:] if other != DEFAULT and owner)
+    text = f"{route} matches" + (f", and is more specific than {beaten}" if beaten else "")
+    if not report.uses_routes:
+        text = f"rosterd does not know the template's rules; the next stages hold if they choose {name}"
+        return _passes("route", text, service=name)
+    if route == DEFAULT:
+        return _passes("route", "no route matches, and this is the default service", service=name)
+    return _passes("route", text + _origin(service), setting=_route_setting(service, route), service=name)
+
+
 def _stages_of_url(
     report: Report, url: str, client: Address | None, serving: Callable[[Report, str], frozenset[str]]
 ) -> Iterator[Stage]:
@@ -457,15 +470,7 @@ def _stages_of_url(
         yield _fails("route", "no route matches, so HAProxy responds with 404", remedy=remedy)
         return
     service = next(each for each in report.services if each.name == name)
-    beaten = "; ".join(f"{other} ({owner})" for other, owner in found[1:] if other != DEFAULT and owner)
-    text = f"{route} matches" + (f", and is more specific than {beaten}" if beaten else "")
-    if not report.uses_routes:
-        text = f"rosterd does not know the template's rules; the next stages hold if they choose {name}"
-        yield _passes("route", text, service=name)
-    elif route == DEFAULT:
-        yield _passes("route", "no route matches, and this is the default service", service=name)
-    else:
-        yield _passes("route", text + _origin(service), setting=_route_setting(service, route), service=name)
+    yield _route_stage(report, service, found)
     has_login = service.basic_auth_file or service.forward_auth
     if parts.scheme == "http" and has_login and report.acme and report.tls.redirect and not upgrades:
         text = "clients get 301 to HTTPS even without a certificate, since the service has a password or a login"
