@@ -156,9 +156,80 @@ def test_site_moves_with_its_folder_after_a_cut_copy(team):
 
     notes.edit("{hosts: [ssh://web2]}", "{hosts: [ssh://web1]}")
     assert "is not overwritten" in notes.paste(move, 2), "web1 has the old copy"
+    assert team.status(NOTES) == 200
     notes.run("down --yes")
     assert team.status(NOTES) == 404
 
+
+def test_failed_move_of_postgres_is_given_up(team):
+    shop = team.shop
+    old_file = documented("docs/guide/deploys.md", "yaml")[0]
+    shop.write("compose.yaml", old_file)
+    shop.run("deploy")
+    move = printed(MOVE, "sh")[0]
+
+    with visitors(team, SHOP):
+        apply_diff(shop, MOVE)
+        shop.edit("[./manage.py, migrate]", "[./manage.py, fail]")
+        shop.paste(move, 1)
+        shop.write("compose.yaml", old_file)
+        assert "attention: db returns" in shop.run("deploy", 2), "Postgres runs on the copy"
+        shop.run("deploy --yes")
+        shop.run("ready --service shop.example.org")
+    assert (containers(team.web1, "shop", "db"), containers(team.web2, "shop", "db")) == (["shop-db-1"], [])
+    team.web2.docker("volume", "rm", "shop_db")
+
+    with visitors(team, SHOP):
+        apply_diff(shop, MOVE)
+        shop.edit("image: postgres:17", "image: postgres:17\n    entrypoint: [sh, -c, exit 1]")
+        shop.paste(move, 1)
+        team.web2.docker("volume", "rm", "shop_db")
+        shop.write("compose.yaml", old_file)
+        shop.run("deploy")
+        shop.run("ready --service shop.example.org")
+    shop.run("down --volumes --yes --confirm shop")
+
+
+def test_dry_run_finds_the_obstacles_and_a_read_only_volume_moves(team):
+    """The hosts of a lab share /etc, but each has its own /run."""
+    web1, web2, books = team.web1, team.web2, team.laptop.check_out("notes", "books")
+    books.write("compose.yaml", BOOKS)
+    web1.run("echo Berlin >/run/localtime; echo Books >/run/title")
+    web2.run("echo Lisbon >/run/localtime")
+    books.run("deploy")
+    web1.docker(
+        "run", "--rm", "--volume=books_library:/l", "--entrypoint=touch", "other-django", "/l/a", "/l/b", "/l/c"
+    )
+    move = printed(MOVE, "sh")[0].replace("shop.example.org", "books.example.org")
+
+    books.edit("{hosts: [ssh://web1]}", "{hosts: [ssh://web2]}")
+    refusal = books.paste(move, 2)
+    assert "web2 lacks /run/title" in refusal
+    assert "/run/localtime on web2 has other data" in refusal
+    assert team.status("books.example.org/") == 200
+
+    web2.run("echo Livros >/run/title")
+    books.edit("/etc/localtime", "/etc/localtime:ro")
+    books.paste(move)
+    found = web2.docker("exec", "books", "sh", "-c", "ls /library; cat /etc/title /etc/localtime")
+    assert found.split() == ["a", "b", "c", "Livros", "Lisbon"]
+    books.run("down --volumes --yes --confirm books")
+
+
+BOOKS = """name: books
+x-rosterd:
+  hosts: [ssh://web1, ssh://web2]
+services:
+  app:
+    build: .
+    container_name: books
+    labels: [rosterd.hosts=books.example.org]
+    tmpfs: [/data]
+    volumes: ["library:/library:ro", "/run/title:/etc/title:ro", "/run/localtime:/etc/localtime"]
+    x-rosterd: {hosts: [ssh://web1]}
+volumes:
+  library:
+"""
 
 FILL = """
 echo written >/etc/title; echo cached >/cache/entry; cd /data; mkdir private; head -c 60M /dev/urandom >private/large

@@ -206,7 +206,8 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
     ),
     "needs Docker hosts with sshd; tests/e2e/test_moving_data.py has them": (
         (
-            "rosterctl maint --service shop.example.org "
+            "rosterctl deploy --copy-data --dry-run "
+            "  && rosterctl maint --service shop.example.org "
             "  && rosterctl down --keep-names --yes "
             "  && rosterctl deploy --copy-data "
             "  && rosterctl ready --service shop.example.org"

@@ -10,9 +10,8 @@ from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import in_parallel
-from rosterd_ctl.planning.moves import ignoring_local_content, plan_moves
 from rosterd_ctl.planning.name_variable import Reading, was_released_as, with_recorded_places
-from rosterd_ctl.planning.plan import Planner, Request
+from rosterd_ctl.planning.plan import Request
 from rosterd_ctl.project.builds import SCALED_TO_ZERO
 from rosterd_ctl.project.checkout import NAME_VARIABLE, Checkout
 from rosterd_ctl.project.extension import misplaced_keys
@@ -22,7 +21,6 @@ from rosterd_ctl.remote import local_images
 from rosterd_ctl.remote.hosts import platform_of
 from rosterd_ctl.remote.running import PROJECT, HostState
 from rosterd_ctl.state.history import History
-from rosterd_ctl.state.survey import Survey
 from rosterd_ctl.transfer.resolve import resolve_project
 
 
@@ -58,9 +56,7 @@ def deploy(
         request = replace(request, config_hashes=checkout.config_hashes())
     if _has_unused_resources(seen.states, project):
         request = replace(request, unused_external=checkout.external(project.name))
-    if copies_data:
-        request = _with_moves(request, seen)
-    release_version(session, request, checkout.commit(), allows_new_data=allows_new_data)
+    release_version(session, request, checkout.commit(), allows_new_data=allows_new_data, copies_data=copies_data)
 
 
 def _read_with_own_name(session: Session) -> tuple[Checkout, Reading]:
@@ -98,17 +94,6 @@ def _has_unused_resources(hosts: Sequence[HostState], project: Project) -> bool:
             if name not in used and (described.get("Labels") or {}).get(PROJECT) == project.name:
                 return True
     return False
-
-
-def _with_moves(request: Request, seen: Survey) -> Request:
-    """Return the request with the data to copy. There may be none, since a second run has to finish a failed one."""
-    layout = seen.history.layout
-    moving = replace(request, project=ignoring_local_content(request.project, layout))
-    moves = plan_moves(Planner(moving, seen.states, seen.history).definitions, seen.states, layout)
-    if not moves:
-        print_message("note: --copy-data has nothing to copy, since no service with data changes its host")
-        return request
-    return replace(moving, moves=moves)
 
 
 def _doubts(checkout: Checkout, history: History) -> list[str]:

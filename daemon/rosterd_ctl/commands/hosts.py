@@ -130,15 +130,15 @@ class ProjectHosts:
     def add_balancer(self) -> None:
         """If no host so far has a balancer, add all that the project has used."""
         if not any(host.settings for host in self.reached):
-            self._add_recorded(self.seen.ledger.urls)
+            self.add_recorded(self.seen.ledger.urls)
 
     def add_every_trace(self) -> None:
         """Add every host that may have anything of the project. Raises Refused unless a balancer responds."""
-        while self._add_recorded(self._names_in_use()):
+        while self.add_recorded(self._names_in_use()):
             pass  # a further host may have a newer history
         self.add_balancer()
         find_balancer(self.reached)
-        self._add_recorded(self.served().alive_hosts)
+        self.add_recorded(self.served().alive_hosts)
         if not self.served().balancers:
             raise Refused(f"no balancer responds ({min(self.served().silent.values())}): see {rosterctl('status')}")
         for name in self._untried(self.seen.ledger.urls):
@@ -147,7 +147,7 @@ class ProjectHosts:
     def _names_in_use(self) -> set[str]:
         return {*self.seen.history.layout.urls, *(replica.host for replica in self.seen.ledger.replicas)}
 
-    def _add_recorded(self, names: Collection[str]) -> bool:
+    def add_recorded(self, names: Collection[str]) -> bool:
         """Add those of these hosts that the project has used. Return whether any was added."""
         urls = {name: url for name, url in self.seen.ledger.urls.items() if name in names}
         found = self._reach(self._untried(urls))

@@ -20,12 +20,14 @@ from rosterd_ctl.apply.verify import Fault, Observation
 from rosterd_ctl.commands import data_risks
 from rosterd_ctl.commands.change import Change, Question
 from rosterd_ctl.commands.external import record_external
+from rosterd_ctl.commands.moving import Moving
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.commands.traps import check_traps
 from rosterd_ctl.console import confirm, print_message, print_table
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.planning import printed_notes, shared_names
-from rosterd_ctl.planning.moves import copies_of, describe_moves, hosts_after, ledger_after
+from rosterd_ctl.planning.failed_moves import origins_after
+from rosterd_ctl.planning.moves import describe_moves
 from rosterd_ctl.planning.plan import Action, Plan, Request, make_plan
 from rosterd_ctl.planning.questions import may_take_data
 from rosterd_ctl.project.kinds import has_route
@@ -38,19 +40,25 @@ from rosterd_ctl.state.ledger import Attempt, Ledger, Replica
 from rosterd_ctl.state.neighbours import read_neighbours
 from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import Survey
-from rosterd_ctl.transfer.data import copy_data
 
 
 def release_version(
-    session: Session, request: Request, commit: str, *, allows_new_data: bool, rollback_to: int | None = None
+    session: Session,
+    request: Request,
+    commit: str,
+    *,
+    allows_new_data: bool,
+    copies_data: bool = False,
+    rollback_to: int | None = None,
 ) -> None:
     """Plan the release of another version, and carry it out. Raises CtlError unless that version runs in the end."""
-    states = hosts_after(request.moves, session.seen.states, request.project)
+    moving = Moving(session, request, copies_data=copies_data, allows_new_data=allows_new_data)
+    request, states = moving.request, moving.states
     if allows_new_data:
         states = [state.without_missing() for state in states]
     request = with_neighbours(session, request)
-    plan = make_plan(request, states, session.seen.history)
-    Releaser(session, request, plan, states, commit, rollback_to).release()
+    plan = moving.amend(make_plan(request, states, moving.history))
+    Releaser(session, request, plan, states, commit, rollback_to=rollback_to, moving=moving).release()
 
 
 def with_neighbours(session: Session, request: Request) -> Request:
@@ -71,17 +79,19 @@ class Releaser(Change):
     _release: Release
     _result: Result
 
-    def __init__(
+    def __init__(  # noqa: PLR0913  the optional ones are keywords
         self,
         session: Session,
         request: Request,
         plan: Plan,
         states: Sequence[HostState],
         commit: str,
+        *,
         rollback_to: int | None = None,
+        moving: Moving | None = None,
     ) -> None:
         self._session, self._request, self._plan, self._states = session, request, plan, states
-        self._commit, self._rollback_to = commit, rollback_to
+        self._commit, self._rollback_to, self._moving = commit, rollback_to, moving
         self._services = plan.definitions.project.services.keys()
         self._served_before = session.found.served()
         self._question = self._make_question()
@@ -97,6 +107,8 @@ class Releaser(Change):
             record_external(self._session, self._request.external)
             self._confirm_running()
             return
+        if self._moving:
+            self._moving.check(self._plan)
         self._session.artifacts.require(self._plan.definitions, self._plan.created)
         self._session.carry_out(self)
         if self._session.options.is_dry_run:
@@ -167,9 +179,8 @@ class Releaser(Change):
         self._release = self._new_release()
         records.ledger = session.remove_retired()
         session.artifacts.send_files(plan.definitions, plan.created)
-        if moves := self._request.moves:
-            copy_data(plan.definitions.project, copies_of(moves), session.hosts)
-            records.ledger = ledger_after(moves, records.ledger)
+        if self._moving:
+            self._moving.act(plan, records)
         if not self._request.is_restart:
             require_room(plan, records.locks)
             records.ledger = self._with_seen_notes(records.ledger)
@@ -228,6 +239,7 @@ class Releaser(Change):
             before=tuple(running_replicas(before.hosts)),
             replicas={step.service.name: dict(step.replicas) for step in self._plan.all_steps},
             excused=tuple(fault.service for fault in self._faults_in(before) if self._is_excused(fault)),
+            origins=origins_after(self._session.seen.history, ledger, self._plan.definitions.placement.layout),
         )
         # Only the balancers know the containers that 0.5.0 has started on a host that is down now.
         servers = [server for server in before.serving.servers if server.host in ledger.urls]

@@ -144,8 +144,16 @@ class History:
         return release is not None and service in release.completed
 
     def hosts_of(self, service: str) -> tuple[str, ...]:
+        """Return where a service runs by the last live release."""
         release = self.last_start_of(service)
-        return release.hosts[service] if release else ()
+        if release is None:
+            return ()
+        if service in self.services and self.services[service].kind is Kind.DATA:
+            # An undo takes no data service back, so a live release may have found it on a new host already.
+            for undone in self.releases[release.number : self.live_releases[-1].number]:
+                if service in undone.hosts and undone.hosts[service] == self.layout.data_hosts.get(service):
+                    return undone.hosts[service]
+        return release.hosts[service]
 
     def project_with(self, service: str, number: int | None = None) -> Project | None:
         """Return the definitions of a release, or if they are forgotten, the newest ones that have a service."""

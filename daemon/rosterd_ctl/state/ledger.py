@@ -48,6 +48,8 @@ class Attempt:
     """The services that were down already."""
     failures: tuple[str, ...] = ()
     """Why it has failed, if it runs all the same."""
+    origins: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """The earlier hosts of each service with data that has moved since the last kept release."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,7 +26,7 @@ from rosterd_ctl.project.model import Project
 from rosterd_ctl.project.sources import SEEDED_AT
 from rosterd_ctl.remote.engine import WITHOUT_PROXY, ignore_failure
 from rosterd_ctl.remote.hosts import Host
-from rosterd_ctl.remote.running import PROJECT
+from rosterd_ctl.remote.running import PROJECT, ROOT
 
 _DATA: Final = "/store/data"
 _PARENT: Final = "/parent"
@@ -53,9 +53,10 @@ if [ -d {_DATA} ]; then
 else
   kind=file content=$(stat -c %Y {_DATA} | sed '/^{SEEDED_AT}$/d')
 fi
-found=$(digest /store)
+found=$(digest /store) || [ $? = 1 ]  # tar's code for a file that has changed meanwhile, as in a dry run
 echo "$kind $found ${{#content}} $(du -sk {_DATA} | cut -f1)"
 """
+_FIRST_FILE: Final = f'[ -d "{_DATA}/$stage" ] || find {_DATA} ! -type d -print -quit; echo'
 _SEND: Final = "exactly --sparse -C /store -c data | gzip -1"
 _RECEIVE_FOLDER: Final = rf"""
 cd {_DATA}
@@ -94,50 +95,102 @@ def copy_data(project: Project, copies: Sequence[Copy], hosts: Sequence[Host]) -
 
     Raises Refused if a destination has other data, and CtlError if a copy fails.
     """
-    by_name = {host.name: host for host in hosts}
-    copiers = [_Copier(project, copy, by_name[copy.source.host], by_name[copy.destination.host]) for copy in copies]
+    copiers = [_Copier(project, copy, hosts) for copy in copies]
+    copiers = [copier for copier in copiers if not copier.keeps_destination()]
     originals = [copier.check() for copier in copiers]
     for copier, original in zip(copiers, originals, strict=True):
         copier.copy(original)
 
 
+def check_copies(project: Project, copies: Sequence[Copy], hosts: Sequence[Host]) -> Iterator[str]:
+    """Yield all that `copy_data` would refuse. It changes nothing, and the sources may be in use."""
+    for copy in copies:
+        try:
+            _Copier(project, copy, hosts).check_destination()
+        except Refused as error:
+            yield str(error)
+
+
+def differs(copy: Place, original: Place | None, hosts: Sequence[Host]) -> bool:
+    """Return whether a copy exists, and has other data than its original."""
+    print_message(f"reading {copy}")
+    copied = _read(_host_of(copy, hosts), copy)
+    if copied is None:
+        return False
+    content = _read(_host_of(original, hosts), original) if original else None
+    return content.digest != copied.digest if content else not copied.is_empty
+
+
+def has_content(place: Place, hosts: Sequence[Host]) -> bool:
+    """Return whether a volume or a folder has any file, other than of a copy that was cut."""
+    host = _host_of(place, hosts)
+    return _exists(host, place) and bool(_output_of(_FIRST_FILE, host, place).strip())
+
+
+def _host_of(place: Place, hosts: Sequence[Host]) -> Host:
+    return next(host for host in hosts if host.name == place.host)
+
+
 class _Copier:
-    def __init__(self, project: Project, copy: Copy, old: Host, new: Host) -> None:
-        self._project, self._old, self._new = project, old, new
+    def __init__(self, project: Project, copy: Copy, hosts: Sequence[Host]) -> None:
+        self._project, self._is_read_only = project, copy.is_read_only
         self._source, self._destination = copy.source, copy.destination
+        self._old, self._new = _host_of(copy.source, hosts), _host_of(copy.destination, hosts)
         self._receiver = f"rosterd-copy-{project.name}"
+
+    def keeps_destination(self) -> bool:
+        """Return whether a service that only reads gets what the new host has, and say so."""
+        if not self._is_read_only or not has_content(self._destination, [self._new]):
+            return False
+        print_message(f"{self._destination} has content, and stays as it is")
+        return True
+
+    def check_destination(self) -> None:
+        """Raise Refused unless the destination can take the data. The source is read only if that is in doubt."""
+        if self.keeps_destination():
+            return
+        present = _read(self._new, self._destination)
+        if present and not present.is_empty and self._is_original(present, self._read_source()):
+            print_message(f"{self._destination} equals the original already")
 
     def check(self) -> _Content:
         """Return what the source has. Raises Refused unless the destination can take it."""
         with ignore_failure("only a run that has lost its connection leaves one", NotFound):
             self._new.engine.api.remove_container(self._receiver, force=True)
-        print_message(f"reading {self._source}")
-        original = _read(self._old, self._source)
-        if original is None:
-            raise Refused(f"{self._source} is gone: restore it, or omit --copy-data")
-        self._has_arrived(original)
+        original = self._read_source()
+        self._is_original(_read(self._new, self._destination), original)
         return original
 
     def copy(self, original: _Content) -> None:
         self._create_volume()
-        if not self._has_arrived(original):
+        if not self._is_original(_read(self._new, self._destination), original):
             print_message(f"copying {self._source} to {self._new.name}: {original.size_kb:,} kB")
             self._transfer(original)
         print_message(f"{self._destination} equals the original, which stays on {self._old.name}")
 
-    def _has_arrived(self, original: _Content) -> bool:
+    def _read_source(self) -> _Content:
+        print_message(f"reading {self._source}")
+        original = _read(self._old, self._source)
+        if original is None:
+            raise Refused(f"{self._source} is gone: restore it, or omit --copy-data")
+        return original
+
+    def _is_original(self, present: _Content | None, original: _Content) -> bool:
         """Return whether the destination has the data already, as in a second run. Raises Refused if it has other."""
-        present = _read(self._new, self._destination)
         if present is not None and present.digest == original.digest:
             return True
         if present is None or present.is_empty:
             return False
-        remedy = "move it away there"
+        name = self._destination.name
         if self._destination.is_volume:
-            remedy = f"delete it with {docker_on(self._new.url, 'volume', 'rm', self._destination.name)}"
+            remedy = f"if it is an old copy, delete it with {docker_on(self._new.url, 'volume', 'rm', name)}"
+        elif name.startswith(f"{ROOT}/"):
+            remedy = "if it is an old copy, move it away there"
+        else:
+            remedy = "if the service only reads it, add :ro to its mount. If it is an old copy, move it away there"
         raise Refused(
             f"{self._destination} has other data than {self._source}, and is not overwritten: "
-            f"if it is an old copy, {remedy}, and run this again"
+            f"{remedy}, and run this again"
         )
 
     def _create_volume(self) -> None:
@@ -149,7 +202,8 @@ class _Copier:
         labels = dict(definition.get("labels", {}))
         if definition:
             labels |= {PROJECT: self._project.name, "com.docker.compose.volume": definition.get("x-key", name)}
-        self._new.engine.api.create_volume(name, definition.get("driver"), definition.get("driver_opts"), labels)
+        driver = {key: definition[key] for key in ("driver", "driver_opts") if key in definition}
+        self._new.engine.api.create_volume(name, labels=labels, **driver)
 
     def _transfer(self, original: _Content) -> None:
         """Pipe the archive from host to host. Only the receiver's own word counts, since a stream may end early."""
@@ -189,11 +243,16 @@ def _read(host: Host, place: Place) -> _Content | None:
     """Return what a volume or a path has, or None if it is missing. Raises CtlError."""
     if not _exists(host, place):
         return None
-    done = run(_command(host, [f"--volume={place.name}:{_DATA}:ro"], _DESCRIBE), host.engine.environ)
+    kind, digest, content_length, size_kb = _output_of(_DESCRIBE, host, place).split()
+    return _Content(kind == "folder", digest, content_length == "0", int(size_kb))
+
+
+def _output_of(script: str, host: Host, place: Place) -> str:
+    """Run a script that reads a place. Raises CtlError."""
+    done = run(_command(host, [f"--volume={place.name}:{_DATA}:ro"], script), host.engine.environ)
     if done.returncode or not done.stdout.endswith("\n"):
         raise CtlError(f"cannot read {place}: {done.stderr.strip() or 'the connection was cut'}")
-    kind, digest, content_length, size_kb = done.stdout.split()
-    return _Content(kind == "folder", digest, content_length == "0", int(size_kb))
+    return done.stdout
 
 
 def _command(host: Host, options: Sequence[str], script: str, *arguments: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""The releases' part of `make simulate`. `SEQUENCES` and `DATA_SEQUENCES` have the seeds of the two kinds of sequence.
+"""The releases' part of `make simulate`. `SEQUENCES`, `DATA_SEQUENCES` and `MOVE_SEQUENCES` have the seeds.
 
 `MAX_S` limits the time of each kind, and `JOBS` the number of processes.
 """
@@ -11,11 +11,13 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 
 from tests.simulation.releases.data_sequences import DataSequence
+from tests.simulation.releases.move_sequences import MoveSequence
 from tests.simulation.releases.sequences import Sequence, violation
 
 KINDS = (
     ("SEQUENCES", "1-100", Sequence, "sequences of releases"),
     ("DATA_SEQUENCES", "1-60", DataSequence, "sequences with writes"),
+    ("MOVE_SEQUENCES", "1-30", MoveSequence, "sequences with moves"),
 )
 
 

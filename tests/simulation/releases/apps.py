@@ -48,6 +48,10 @@ class Apps:
         self._writes.add(container.project, machine, container, UPLOADS)
         if database := self._database_of(machine, container):
             self._writes.add(container.project, machine, database, DATABASE)
+        for other in self._world.reachable:  # one that has moved is reached at its published port
+            for database in other.docker.running("db") if other is not machine else ():
+                if database.project == container.project:
+                    self._writes.add(container.project, other, database, DATABASE)
 
     def _database_of(self, machine, container):
         found = machine.docker.resolve(container, "db")

@@ -16,7 +16,7 @@ from tests.simulation.releases.writes import Agreement, Writes, snapshots_of
 
 PREVIEW = "pr7"
 EVENTS = 4
-STEPS = {"deploy": 46, "rollback": 40, "restart": 28, "down": 28, "run": 5, "restore-snapshot": 14}
+STEPS = {"deploy": 46, "rollback": 40, "restart": 28, "down": 28, "run": 5, "restore-snapshot": 14, "move": 80}
 """About the most that each command takes. An accident happens at any of them."""
 LOCK_FREED_S = 120
 FLAWS = (Behaviour.CRASHES, Behaviour.FAILS_CHECKS, Behaviour.FAILS_REQUESTS)
@@ -256,15 +256,18 @@ class DataSequence:
             world.command.write(f"# {name}\n")
             kinds[name]()
 
-        world = self._world
+        world, victim = self._world, self._victim()
         kinds = {
             "kill": world.kill,
             "cancel": world.cancel,
-            f"{self._home.name} loses power": self._home.power_off,
-            f"{self._home.name} is cut off": self._home.cut_off,
+            f"{victim.name} loses power": victim.power_off,
+            f"{victim.name} is cut off": victim.cut_off,
         }
         (name,) = self._random.choices(list(kinds), [5, 2, 2, 1])
         return Accident(self._random.randint(1, steps), happen)
+
+    def _victim(self):
+        return self._home
 
     def _come_to_rest(self):
         """Bring the hosts back, and let the visitors write until the wardens have ended."""
@@ -274,7 +277,8 @@ class DataSequence:
             return all(each.name != lock for machine in world.machines.values() for each in machine.docker.all())
 
         self._apps.work()
-        self._home.come_back()
+        for machine in world.machines.values():
+            machine.come_back()
         world.scheduler.run_until(is_free, LOCK_FREED_S)
         assert is_free(), "the lock is never freed"
         world.wait(self._random.choice([2, 2, 40]))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 
 from rosterd_ctl.remote.running import ROOT
@@ -25,6 +26,28 @@ def run_helper(docker, container):
     if container.entrypoint == READ_TABLES:
         return 0, NO_LISTENER
     return _run_on_projects(docker, container.entrypoint)
+
+
+def run_copy_script(docker, command, archive):
+    """Run the script of a `docker run` of `--copy-data`, and return its exit code and its output.
+
+    For that time, its folder is moved to where the container would have it.
+    """
+    (mount,) = (word.removeprefix("--volume=") for word in command if word.startswith("--volume="))
+    source, target, *_ = mount.split(":")
+    assert target == "/store/data", "the copy of a single file is not simulated"
+    folder, store = docker.path_of(source), docker.root / "store"
+    script, *arguments = command[command.index("-c") + 1 :]
+    script = re.sub(r"/store\b|/tmp\b", str(store), script).replace("sync -f", "true")
+    store.mkdir(exist_ok=True)
+    if not folder.exists():
+        folder.mkdir(parents=True)
+    folder.rename(store / "data")
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    with subprocess.Popen(["bash", "-c", script, *arguments], cwd=store, **pipes) as process:
+        output, _ = process.communicate(archive)
+    (store / "data").rename(folder)
+    return process.returncode, output
 
 
 def _real_path(docker, source):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import io
 import json
 import shutil
 import socket
@@ -14,6 +15,7 @@ import pytest
 
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.remote.hosts import AGENT
+from tests.simulation.releases.helpers import run_copy_script
 
 HOST_VARIABLE = "SIMULATED_HOST"
 """In the place of DOCKER_HOST."""
@@ -26,6 +28,9 @@ def simulated_programs(world):
     """Answer for `docker`. Each other program really runs, and is a step at which an accident may happen."""
 
     def run(command, **options):
+        if command[:2] == ["docker", "run"]:
+            exit_code, output = _copy_step(world, command, options["env"])
+            return subprocess.CompletedProcess(command, exit_code, output.decode(), "")
         if command[0] == "docker":
             exit_code = _docker(world, command[1:], options.get("env") or {})
             return subprocess.CompletedProcess(command, exit_code, "", "")
@@ -35,12 +40,39 @@ def simulated_programs(world):
             _step(world)
         return real_run(command, **options)
 
-    real_run = subprocess.run
+    def start(command, **options):
+        if command[0] != "docker":
+            return real_start(command, **options)
+        archive = b"" if options["stdin"] == subprocess.DEVNULL else options["stdin"].read()
+        return _EndedProcess(*_copy_step(world, command, options["env"], archive))
+
+    real_run, real_start = subprocess.run, subprocess.Popen
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(subprocess, "run", run)
+        patch.setattr(subprocess, "Popen", start)
         patch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=10**12))
         patch.setattr(socket, "gethostname", lambda: AGENT)  # the warden asks for its image, which the agent has too
         yield
+
+
+class _EndedProcess(contextlib.nullcontext):
+    def __init__(self, exit_code, output):
+        super().__init__()
+        self.returncode, self.stdout = exit_code, io.BytesIO(output)
+
+    def kill(self):
+        pass
+
+
+def _copy_step(world, command, environ, archive=b""):
+    """Run a container of `--copy-data`. A host that is lost meanwhile has sent half of the output."""
+    machine = world.machines[environ[HOST_VARIABLE]]
+    _step(world)
+    if not machine.is_reachable:
+        return 1, b""
+    exit_code, output = run_copy_script(machine.docker, command, archive)
+    _step(world)
+    return (exit_code, output) if machine.is_reachable else (1, output[: len(output) // 2])
 
 
 def _step(world):

@@ -138,6 +138,8 @@ class World:
         self.balancer = self.web1.balancer = Balancer(self.web1, [self.web1, self.web2])
         self.web1.docker.start(self.web1.docker.add(BALANCER, REGISTRAR, policy="always").id)
         self.hosts = ["web1", "web2"]
+        self.other_hosts = []
+        """Those that only single services name."""
         on_web1 = {"x-rosterd": {"hosts": ["web1"]}}
         services = {
             "db": {"image": "db", "restart": "unless-stopped", "volumes": [NAMED_VOLUME], **on_web1},
@@ -187,6 +189,7 @@ class World:
         in_build=lambda: None,
         skips_migrations=False,
         allows_new_data=False,
+        copies_data=False,
         **options,
     ):
         def release(session):
@@ -197,7 +200,7 @@ class World:
             session.artifacts.archives.update(archives)
             session.survey()
             request = Request(project, self.hosts, named, runs_migrations=not skips_migrations)
-            release_version(session, request, "commit", allows_new_data=allows_new_data)
+            release_version(session, request, "commit", allows_new_data=allows_new_data, copies_data=copies_data)
 
         return self.run(needs.DEPLOY, release, accidents, Judging(given_wait_s=20, watch_s=watch_s), **options)
 
@@ -308,7 +311,7 @@ class World:
                 command.exit_code, command.is_dead = exit_code, True
 
         selection = selection or Selection()
-        targets = Targets(selection.name or self.source.name, selection.hosts or self.hosts)
+        targets = Targets(selection.name or self.source.name, selection.hosts or self.hosts, others=self.other_hosts)
         checkout = SimpleNamespace(person=lambda: "ann", has_project=True)
         external = self.source.external if needs.reads_external else External()
         chosen = ChosenProject(selection, checkout, targets, external=external)

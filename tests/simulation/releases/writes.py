@@ -5,6 +5,7 @@
 3. What a restore takes back lies in a snapshot, until a command says that it deletes that one.
 4. What a kept upgrade has dropped lies in a snapshot, until two more releases are kept. Undone ones do not count.
 5. No write reaches another project, unless a person has agreed to share that very volume.
+6. A move that is given up leaves the new host's writes behind only after a question, and deletes none.
 """
 
 from __future__ import annotations
@@ -74,6 +75,10 @@ class Agreement:
             self._in_deleted_snapshots |= snapshots_before[int(number)]
         self._restore = re.search(r"snapshot (\d+) .* all later writes to (\S+) on", questions)
         self._restored = snapshots_before[int(self._restore[1])] if self._restore else set()
+        self._returns = dict(re.findall(r"(\S+) returns to its data on (\w+)", questions))
+
+    def leaves_behind(self, write):
+        return self._returns.get(write.service, write.machine.name) != write.machine.name
 
     def takes_back(self, row, write):
         is_named = self._restore and (write.project, write.source) == (self._project, self._restore[2])
@@ -117,6 +122,12 @@ class Writes:
         for row in rows:
             self._owed.pop(row, None)
 
+    def follow(self, service, machine):
+        """Note that a service has moved for good, so that its writes have to be on this host."""
+        for write in self._owed.values():
+            if write.service == service:
+                write.machine = machine
+
     def convert(self, rows, site):
         """Note that a site has dropped these rows at its start. Only its own release promises a snapshot."""
         release, number = self._world.history(site.project).unfinished, int(site.labels[RELEASE])
@@ -150,6 +161,9 @@ class Writes:
         for row, write in list(self._owed.items()):
             if row in stored(write.machine, write.source):
                 write.is_set_aside, write.upgrade = False, None
+                if agreement.leaves_behind(write):
+                    del self._owed[row]
+                    continue
                 for name, machine, source in readers(write.project, write.service, write.target):
                     assert row in stored(machine, source), f"{name} runs without the write {row} in {write.source}"
             elif agreement.deletes(row, write) or (write.upgrade and not is_protected(write.project, write.upgrade)):

@@ -33,7 +33,7 @@ def world(tmp_path):
 def moves_in(world):
     hosts = list(world.hosts.values())
     definitions = Planner(Request(world.project(), world.urls), hosts, world.history).definitions
-    return plan_moves(definitions, hosts, world.history.layout)
+    return plan_moves(definitions, hosts, world.history)
 
 
 def plan_with_moves(world):
