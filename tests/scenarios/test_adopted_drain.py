@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import http.client
+import subprocess
 from contextlib import closing
 from functools import partial
 
+from testbed.balancer import PROGRAM
 from testbed.web_server import WebServer
 from tests.support.ported import Site
 
@@ -48,6 +50,12 @@ def test_only_a_checked_server_at_another_endpoint_takes_over(tmp_path):
         assert balancer.daemon.command("ready", "--wait=30", "--watch=0", "web1").returncode == 0
         assert "no server would be left" in balancer.daemon.command("maint", "web1").stderr
         assert "serf tags -set state=drain" in balancer.daemon.command("drain", "--timeout=1", "web1").stderr
+
+        recording = str(tmp_path / "decisions")
+        for options in ((), ("--anonymous",)):
+            assert balancer.daemon.command("record", recording, *options).returncode == 0
+            replayed = subprocess.run([*PROGRAM, "replay", recording], capture_output=True, timeout=60, check=False)
+            assert replayed.returncode == 0, replayed
 
 
 def test_drain_is_not_finished_while_sticky_requests_arrive(tmp_path):
