@@ -103,6 +103,8 @@ class MoveSequence(DataSequence):
 
     def _give_up(self):
         self.log.append("# the old file is restored")
+        if self._world.history().releases[-1].is_live and self._world.served():
+            self._command("down", self._world.down, risk=0)  # a partial release serves on the copy
         self._deploy(risk=0.5)
         self._require_up(self._deploy(risk=0))
 
