@@ -68,6 +68,7 @@ def refuse_covered_files(session: Session, plan: Plan, named: Sequence[str]) -> 
         commands = [*_carrying_commands(session, plan.definitions.project, found), _line(deploy)]
         lines.append("These commands stop the app, carry the files over, and leave a copy in your home folder:")
         lines.append("  " + " \\\n  && ".join(commands))
+        lines.append("If the copy fails, the stopped containers keep their files: paste the same commands again.")
     else:
         lines.append("Give each new volume a name, and deploy again for the commands that carry the files over.")
     lines.append(f"To delete the files instead, run {rosterctl('down', '--keep-names')}, and deploy again")

@@ -1,5 +1,6 @@
 """Open ports, and files outside the volumes. `tests/e2e/test_storage.py` has what needs a real engine."""
 
+import re
 from contextlib import closing
 
 import pytest
@@ -70,6 +71,16 @@ def test_new_volume_over_stored_files_is_refused_until_down(world, volume):
     assert world.web1.docker.running("web") == before
     world.down()
     assert world.deploy().exit_code == 0
+
+
+def test_files_of_a_second_host_are_carried_to_the_host_of_the_volume(world):
+    world.hosts = ["web1", "web2"]
+    world.deploy()
+    (container,) = world.web2.docker.running("web")
+    container.files["/uploads/a.png"] = container.started_at
+    world.services["web"]["volumes"] = [UPLOADS]
+    steps = re.findall(r"docker --context (\w+ \w+)", world.deploy().output)
+    assert steps == ["web2 stop", "web2 cp", "web1 volume", "web1 run", "web2 rm"]
 
 
 def test_new_volume_of_an_image_is_not_refused():
