@@ -49,8 +49,8 @@ _COMPOSE_COMMANDS: Final = ("build", "config", "run", "up", "version")
 _METHODS: Final = ("DELETE", "GET", "HEAD", "POST", "PUT")
 _RESOURCES: Final = ("_ping", "containers", "exec", "images", "info", "networks", "system", "version", "volumes")
 _ACTIONS: Final = (
-    *("archive", "connect", "create", "df", "disconnect", "exec", "history", "json", "kill", "load", "logs"),
-    *("rename", "restart", "start", "stop", "tag", "update", "wait"),
+    *("archive", "changes", "connect", "create", "df", "disconnect", "exec", "history", "json", "kill", "load"),
+    *("logs", "rename", "restart", "start", "stop", "tag", "update", "wait"),
 )
 _OWN_CONTAINERS: Final = ("rosterd-agent", "rosterd-balancer", "rosterd-registrar")
 _CONTAINER_ID: Final = re.compile(r"[0-9a-f]{64}")
