@@ -37,7 +37,7 @@ def test_label_lets_the_check_wait_for_a_slow_release_and_find_an_ill_copy(lab):
     assert LABEL in site.run("deploy", 1)
 
     site.edit("rosterd.check=/up", f"rosterd.check=/up, {LABEL}")
-    assert "warning" not in site.run("deploy")
+    assert LABEL not in site.run("deploy")
     web1.docker("exec", containers(web1, "secure", "app")[0], "touch", "ill")
-    until(lambda: "returned 503" in site.run("status"), "the check to fail")
+    until(lambda: "returned 503" in site.paste("rosterctl status --json || true"), "the check to fail")
     assert statuses(web1) == {"200": 40}
