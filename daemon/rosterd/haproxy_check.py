@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Sequence
+from pathlib import Path
 
 from rosterd.certificates.changes import Copies, changes_of_copies
 from rosterd.certificates.keeper import write_copies
@@ -15,6 +17,7 @@ from rosterd.model import Server
 from rosterd.proxy.config_check import check, mirror_of
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.diagnostics import explain
+from rosterd.proxy.config_text.state_file import NO_HEALTH
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.proxy.start_check import try_start
@@ -80,6 +83,7 @@ async def _validate(proxy: ProxySettings, text: str, copies: Copies) -> tuple[tu
         # Before the daemon has run, these files do not exist; HAProxy would refuse the text, or warn.
         for absent in (each for each in (proxy.hosts_file, proxy.counters_file) if not each.exists()):
             text = text.replace(str(absent), "/dev/null")
+        text = _with_state_file(text, proxy.server_state_file, directory.parent)
         path.write_text(text, encoding="utf-8", errors="surrogateescape")
         warnings = await check(
             proxy.binary,
@@ -89,6 +93,15 @@ async def _validate(proxy: ProxySettings, text: str, copies: Copies) -> tuple[tu
             directory=None if seen is None else seen.directory,
         )
     return warnings, text
+
+
+def _with_state_file(text: str, file: Path, folder: Path) -> str:
+    """Replace a state file that the daemon has yet to write. HAProxy warns of it, which `zero-warning` makes fatal."""
+    if os.access(file, os.R_OK):
+        return text
+    stand_in = folder / f"{file.name}-check"
+    stand_in.write_text(NO_HEALTH, encoding="ascii")
+    return text.replace(str(file), str(stand_in))
 
 
 async def _check(proxy: ProxySettings, text: str, copies: Copies) -> tuple[str, ...]:

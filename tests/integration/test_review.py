@@ -1,5 +1,7 @@
 """`rosterd check` reviews an operator's own file in one run, without a daemon or a running HAProxy."""
 
+import os
+
 import pytest
 from click.testing import CliRunner
 
@@ -51,6 +53,7 @@ def warnings(tmp_path):
     "case",
     [
         {},
+        {"GLOBAL": "zero-warning"},
         {"GLOBAL": "daemon\nhard-stop-after 30s", "BACKEND": "balance source\nhash-type consistent"},
         {"BACKEND": OLD, "keys": "weight = 1"},
         {"BACKEND": f"default-server weight 100\n{OLD}\nserver sorry 192.0.2.52:80 weight 1 backup"},
@@ -80,6 +83,12 @@ def test_file_that_is_right_gets_no_warning(warnings, case):
         ({"GLOBAL": "description ours"}, [":2:", "show-desc"]),
         ({"GLOBAL": "log /nowhere/log local0"}, [":2:", "proxy.syslog_socket"]),
         ({"FRONTEND": '{% include "rosterd:json-log" %}\noption httplog'}, ["option httplog"]),
+        ({"BACKEND": f"{OLD}\nuse-server old1 if METH_POST"}, [":14:", "use-server old1"]),
+        ({"BACKEND": OLD, "template": FILE.replace(" check ", " ")}, ["no health check"]),
+        (
+            {"BACKEND": f"{OLD}\nserver old2 192.0.2.52:80 backup", "template": FILE.replace("http", "tcp")},
+            ["beside old1"],
+        ),
         ({"OPTIONS": "backup"}, ["reload", "`backup`"]),
         ({"BACKEND": "acl own src {{ services.web.servers | join(' ', 'address') }}"}, [":13:", "reloads", "`acl`"]),
         ({"keys": 'sticky = "cookie"'}, ["ignores services.sticky"]),
@@ -88,6 +97,14 @@ def test_file_that_is_right_gets_no_warning(warnings, case):
 def test_finding_is_a_warning_with_its_place(warnings, case, words):
     found = warnings(**case)
     assert any(all(word in line for word in words) for line in found), found
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="`haproxy -c` finds it for any other user")
+def test_file_that_only_root_can_read_is_named(warnings, tmp_path):
+    (tmp_path / "private").mkdir(0o700)
+    (tmp_path / "private" / "a.lst").touch(0o644)
+    (found,) = warnings(FRONTEND=f"acl a path -f {tmp_path}/private/a.lst\nacl b path -f /etc/passwd")
+    assert found.startswith(":10:")
 
 
 def test_sticky_is_not_ignored_by_a_file_with_its_own_cookie(warnings):

@@ -43,6 +43,11 @@ def test_only_a_checked_server_at_another_endpoint_takes_over(tmp_path):
         )
 
         balancer.haproxy.ask("set weight nodes/old 1")
+        balancer.until(lambda: balancer.running_server("web1").weight == 0, "the drain")
+        unfinished = balancer.daemon.command("drain", "--force", "--wait=1", "web1")
+        assert (unfinished.returncode, "nodes/same" in unfinished.stderr) == (10, True)
+        assert balancer.daemon.get("/v1/explain?node=same")["gets_traffic"]
+        balancer.haproxy.ask("set weight nodes/same 0")
         assert balancer.daemon.command("drain", "--force", "--wait=30", "web1").returncode == 0
         assert balancer.running_server("web1").weight == 0
 

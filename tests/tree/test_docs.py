@@ -94,7 +94,7 @@ def test_template_variables_are_complete() -> None:
     assert set(of_service) == {"KEY", *ServiceView.__annotations__} - {"name"}
     assert set(spans(of_service["check"])) == set(CheckSettings.model_fields)
     of_server = {name for row in page.rows("server") for name in spans(row["server"])}
-    assert of_server == {field.name for field in dataclasses.fields(Server)} | {"endpoint"}
+    assert of_server == {field.name for field in dataclasses.fields(Server)} | {"endpoint", "line", "node"}
 
 
 def test_each_module_that_the_readme_of_the_daemon_names_exists() -> None:

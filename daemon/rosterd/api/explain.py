@@ -370,6 +370,8 @@ def explanation(report: Report, name: str, what_if: str = "", client: Address | 
         return _url_explanation(report, name, what_if, client)
     stages = list(stages_of(report, entry)) if entry else [stage_of_unknown(report, name)]
     gets_traffic = entry is not None and entry.name in (_would_serve(report) if what_if else serving_in(report))
+    if entry is None and (of_static := list(_static_stages(report, name))):
+        stages, gets_traffic = of_static, any(stage.holds for stage in of_static)
     return {
         "node": name,
         "what_if": what_if,
@@ -379,6 +381,15 @@ def explanation(report: Report, name: str, what_if: str = "", client: Address | 
         "reason": "" if gets_traffic and all(stage.holds for stage in stages) else _reason(stages),
         "stages": [_as_json(stage) for stage in stages],
     }
+
+
+def _static_stages(report: Report, name: str) -> Iterator[Stage]:
+    """Yield a stage for each service that has a static server of this name."""
+    for service in sorted(service for service, server in report.template_servers if server == name):
+        if name in serving_in(report, service):
+            yield _passes("service", "a static server, which is up", service=service)
+        else:
+            yield _fails("service", "a static server, which is down or drained", service=service)
 
 
 def _containers_meant(report: Report, name: str) -> list[Entry]:

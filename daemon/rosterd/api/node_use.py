@@ -95,7 +95,9 @@ def use_of(
     return ServerUse(
         serves=any(server.status.startswith(("UP", "no check")) for server in serving),
         sessions=sessions,
-        not_idle=", ".join((*_not_idle(report, workers, sessions, name, in_services), *sticky)),
+        not_idle=", ".join(
+            (*_not_idle(report, workers, sessions, name, in_services), *sticky, *_static_twins(report, name, asked))
+        ),
         unhealthy=unhealthy,
         not_back=unhealthy or _joined({each.name: _not_back(report, stats[each.name]) for each in services}),
         checked_s=round(max(ages, default=0.0), 3),
@@ -126,6 +128,17 @@ def _not_idle(
         yield f"still serves it in {', '.join(sorted(services))}{', as no other server is up' if is_kept else ''}"
     if unassigned := sum(worker.unassigned for worker in workers):
         yield f"an old worker has {unassigned} open client connections that can still reach it"
+
+
+def _static_twins(report: Report, name: str, asked: Sequence[str]) -> Iterator[str]:
+    """Yield a reason for each static server that sends requests to the member's endpoint, as its old line does."""
+    for service, endpoints in report.view.serving_static.items() if report.view else ():
+        server = report.decided.lines.get(service, {}).get(name)
+        if server is None or (asked and service not in asked):
+            continue
+        for static, endpoint in endpoints.items():
+            if endpoint == server.endpoint:
+                yield f"the static server {service}/{static} has the same address and port: delete its line"
 
 
 def _sticky_clients(workers: Sequence[WorkerUse], proxies: Mapping[str, ProxyOptions]) -> Collection[str]:

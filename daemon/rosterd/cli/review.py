@@ -12,7 +12,13 @@ from rosterd.config.review.join_reloads import join_reloads
 from rosterd.config.review.overridden_lines import overridden_description, overridden_json_log
 from rosterd.config.review.proxies import Finding, proxies_in
 from rosterd.config.review.repeated_writes import repeated_writes
-from rosterd.config.review.server_lines import missing_cookies, unequal_weights
+from rosterd.config.review.server_lines import (
+    fixed_choices,
+    missing_checks,
+    missing_cookies,
+    second_writer,
+    unequal_weights,
+)
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.template_rules import place_of_line
 from rosterd.config.template_variables import SAMPLES, in_each_service
@@ -61,6 +67,9 @@ def _of_text(revision: ConfigRevision, sampled: Desired, joined: Desired, versio
         if proxy.head.has_servers and (service := revision.table.by_name.get(proxy.name)):
             yield from unequal_weights(proxy, service)
             yield from missing_cookies(proxy)
+            yield from second_writer(proxy)
+            yield from missing_checks(proxy)
+            yield from fixed_choices(proxy)
     if sampled.contents and joined.contents:
         yield from overridden_description(sampled.contents)
         if settings.proxy.apply_mode == "runtime":

@@ -136,7 +136,8 @@ class AddressRules:
     def check(self, server: Server) -> tuple[Kind, str] | None:
         """Return why this server may not be served under its name or at its address; None if it may."""
         if server.name in self.names_of_template:
-            return NAME_IN_TEMPLATE, "the template has a server of its own by this name: rename one of the two"
+            remedy = "rename one of the two, or delete its line"
+            return NAME_IN_TEMPLATE, f"the template has a server of its own by this name: {remedy}"
         if server.name in self.refused_names:
             return DECLARATION_REFUSED, "what it declares is refused"
         address, port = server.address, server.port

@@ -70,6 +70,8 @@ async def check(
     messages = parse_messages(output)
     if code != 0:
         reasons = messages.alerts or messages.warnings  # 3.2 gives a warning for some mistakes that it rejects
+        if any("zero-warning" in alert for alert in messages.alerts):
+            reasons = (*messages.warnings, *messages.alerts)
         raise ConfigRefused("\n".join(reasons) or output.strip() or f"haproxy -c ended with code {code}")
     return messages.warnings
 

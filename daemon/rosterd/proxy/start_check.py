@@ -229,7 +229,10 @@ def _folder_problems(needs: Needs, seen_by: ProcessContext) -> Iterator[tuple[Li
         if reason := _no_directory(seen_by.path(folder)):
             yield needed.line, f"the directory {folder} {reason}: create it, or name another one"
         elif seen_by.cannot_write(folder):
-            yield needed.line, f"HAProxy's user may not create files in {folder}: let it write there"
+            yield (
+                needed.line,
+                f"HAProxy's user may not create files in {folder}: let it write there, or remove the line",
+            )
         elif _is_directory(seen_by.path(needed.path)):
             yield needed.line, f"{needed.path} is a directory: name a file in it, or remove it"
 

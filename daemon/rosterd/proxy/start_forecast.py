@@ -10,20 +10,23 @@ import grp
 import os
 import pwd
 import resource
-import stat
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from rosterd.proxy.config_text.lines import config_lines
-from rosterd.proxy.config_text.start_requirements import Line, Needs
+from rosterd.proxy.config_text.start_requirements import Line, NeededFiles, Needs
 from rosterd.proxy.process import Capability, ProcessContext
+from rosterd.proxy.referenced_files.references import references_in
 from rosterd.proxy.runtime_api.master import Version
 from rosterd.proxy.start_check import listener_problems, needs_of, number_of, path_and_right_problems
 from rosterd.settings import ProxySettings
 
 _USER_OF_UNIT, _GROUP_OF_UNIT = "haproxy", "rosterd"
+
+_SPARE_FILES = 10
+"""HAProxy needs at least so many files besides those of `maxconn`, for its listeners and pipes."""
 
 
 class _Expected(ProcessContext):
@@ -33,13 +36,7 @@ class _Expected(ProcessContext):
         """Judge by the folder's mode if HAProxy will be another user than this one."""
         if self.uid in (None, os.geteuid()):
             return super().cannot_write(folder)
-        try:
-            found = Path(folder).stat()
-        except OSError:
-            return False
-        if found.st_uid == self.uid:
-            return not found.st_mode & stat.S_IWUSR
-        return not found.st_mode & (stat.S_IWGRP if found.st_gid in _groups_of(self) else stat.S_IWOTH)
+        return _is_denied(self, Path(folder), os.W_OK)
 
 
 def start_problems(
@@ -52,7 +49,9 @@ def start_problems(
     needs = replace(
         needs, socket_files=[each for each in needs.socket_files if Path(each.path).parent not in made_later]
     )
+    needs.open_files = list(map(_with_spare_files, needs.open_files))
     found = [*path_and_right_problems(needs, context, version), *_owner_problems(needs, context)]
+    found += _unreadable_files(text, proxy, context)
     if not context.is_in_other_network:
         found += listener_problems(needs, held=None)
     return sorted(found)
@@ -67,6 +66,11 @@ def lost_logs(text: str, proxy: ProxySettings) -> Iterator[tuple[Line, str]]:
                     target = "{{ proxy.syslog_socket }}" if proxy.syslog_socket else "stdout"
                     why = f"{path} does not exist, so this log is lost: write `{target}` in its place"
                     yield (line.number, " ".join(line.written)), why
+
+
+def _with_spare_files(needed: NeededFiles) -> NeededFiles:
+    _, words = needed.line
+    return replace(needed, count=needed.count + _SPARE_FILES) if words.startswith("maxconn") else needed
 
 
 def _expected_context(proxy: ProxySettings) -> ProcessContext:
@@ -91,6 +95,40 @@ def _expected_context(proxy: ProxySettings) -> ProcessContext:
         max_open_files=max_open_files,
         is_in_other_network=False,
     )
+
+
+def _is_denied(context: ProcessContext, path: Path, access: int) -> bool:
+    """Return whether the mode of a path denies this access to HAProxy's user. An ACL may allow more, so it passes."""
+    try:
+        found = path.stat()
+        if "system.posix_acl_access" in os.listxattr(path):
+            return False
+    except OSError:
+        return False
+    of_owner, of_group, of_others = (found.st_mode >> bits for bits in (6, 3, 0))
+    if found.st_uid == context.uid:
+        return not of_owner & access
+    return not (of_group if found.st_gid in _groups_of(context) else of_others) & access
+
+
+def _unreadable_files(text: str, proxy: ProxySettings, context: ProcessContext) -> Iterator[tuple[Line, str]]:
+    """Yield the lines with a file that `haproxy -c` could read only because it runs as another user."""
+    if context.uid in (None, 0, os.geteuid()):
+        return
+    own = proxy.hosts_file, proxy.wait_script, proxy.auth_script
+    for name, reference in references_in(text, proxy.config_file, Path("/"), os.environ).items():
+        if reference.path.is_relative_to(proxy.state_dir) or reference.path in own:
+            continue
+        path = Path(os.path.realpath(reference.path))
+        files = [path, reference.companion(reference.path, ".key")]
+        with suppress(OSError):
+            files += path.iterdir()
+        closed = [folder for folder in reversed(path.parents) if _is_denied(context, folder, os.X_OK)]
+        closed += (file for file in files if _is_denied(context, file, os.R_OK))
+        line = next((line for line in config_lines(text) if name in line.text), None) if closed else None
+        if line:
+            why = f"HAProxy's user may not read {closed[0]}: let the group {_GROUP_OF_UNIT} read it"
+            yield (line.number, " ".join(line.written)), why
 
 
 def _groups_of(context: ProcessContext) -> set[int | None]:

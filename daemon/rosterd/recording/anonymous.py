@@ -58,7 +58,7 @@ _HARMLESS_REASONS: Final = tuple(
         f"damped|kept: (?:{'|'.join(REASONS)})",
         r"(?P<name>\S+) has its port",
         "what it declares is refused",
-        "the template has a server of its own by this name: rename one of the two",
+        "the template has a server of its own by this name: rename one of the two(?:, or delete its line)?",
         r"the template has it track (?P<server>\S+), which is not served",
         rf"{_ADDRESS} port \d+ is the balancer's own",
         rf"{_ADDRESS} is this machine's own address: policy\.own_ports does not name port \d+",

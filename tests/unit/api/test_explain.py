@@ -55,7 +55,7 @@ REASONS = {
     ),
     "static server": (
         report(WEB, view=replace(EMPTY, template_servers={"nodes": {"web-1": None}})),
-        "the template has a server of its own by this name: rename one of the two",
+        "the template has a server of its own by this name: rename one of the two, or delete its line",
     ),
     "endpoint": (report(record("a"), WEB), "a has the same address and port: give one of the two another port"),
     "damping": (report(*OTHERS, WEB, view=FLAPS), "damped for flapping, for another 40 s: find out why"),

@@ -117,6 +117,8 @@ class TestStatus:
                         "match": {"role": "backend"},
                         "port": 3000,
                         "balance": "roundrobin",
+                        "mode": "http",
+                        "by_template": False,
                     },
                     "serving": 0,
                     "canary": None,

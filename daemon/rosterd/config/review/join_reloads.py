@@ -40,7 +40,7 @@ def _dependent_lines(before: ParsedConfig, after: ParsedConfig) -> Iterator[Find
         yield Finding(text, line)
     for service, backups in after.backups.items():
         if sum((service, name) in after.options for name in backups.rest) > 1:
-            cause = "only a reload puts a `backup` server before another one. `option allbackups` needs no order"
+            cause = "only a reload puts a `backup` server before another one"
             yield Finding(f"a join of {service} can reload HAProxy: {cause}")
     changed = {key[0] for key, options in before.options.items() if after.options.get(key, options) != options}
     if changed:

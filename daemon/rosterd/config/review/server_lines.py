@@ -1,4 +1,4 @@
-"""Finds server lines that share a service's requests in an unexpected way: by their weights, or by their cookies."""
+"""Finds server lines with which a service's requests go to other servers than they did without members."""
 
 from __future__ import annotations
 
@@ -17,13 +17,11 @@ _HAPROXYS_WEIGHT = "1"
 def unequal_weights(proxy: Proxy, service: ServiceSettings) -> Iterator[Finding]:
     """Yield a finding if a member would get more requests than each server of the template, or fewer than each."""
     weights = {}
-    for line in proxy.all("server"):
+    for line in _active(proxy, _fixed(proxy)):
         weight = _value(proxy, line, "weight") or _HAPROXYS_WEIGHT
-        is_active = {"backup", "disabled"}.isdisjoint(proxy.options_of(line))
-        if is_active and not _is_member(line) and weight.isdecimal() and int(weight) > 0:
+        if weight.isdecimal():
             weights[_name(line)] = int(weight)
-    members = [line for line in proxy.all("server") if _is_member(line) and "backup" not in proxy.options_of(line)]
-    if not weights or not members or proxy.value("balance") == "first":
+    if not weights or not _active(proxy, _members(proxy)) or proxy.value("balance") == "first":
         return
     if not min(weights.values()) <= service.weight <= max(weights.values()):
         fixed = ", ".join(f"{name} has {weight}" for name, weight in weights.items())
@@ -40,7 +38,7 @@ def missing_cookies(proxy: Proxy) -> Iterator[Finding]:
     cookie = proxy.last("cookie")
     if cookie is None or "dynamic" in cookie.words or not proxy.is_http:
         return
-    values = [_value(proxy, line, "cookie") for line in proxy.all("server") if _is_member(line)]
+    values = [_value(proxy, line, "cookie") for line in _members(proxy)]
     if len(set(values)) < len(values):
         cause = "all members have the same value" if all(values) else "no member has a value"
         yield Finding(
@@ -50,12 +48,54 @@ def missing_cookies(proxy: Proxy) -> Iterator[Finding]:
         )
 
 
+def second_writer(proxy: Proxy) -> Iterator[Finding]:
+    """Yield a finding if a member would serve beside the one active server of a TCP section with backups."""
+    active = _active(proxy, _fixed(proxy))
+    has_backups = any("backup" in proxy.options_of(line) for line in proxy.all("server"))
+    if not proxy.is_http and has_backups and len(active) == 1 and _active(proxy, _members(proxy)):
+        yield Finding(
+            f"in {proxy.title}, a member would serve beside {_name(active[0])}, the only active server so far: "
+            "to keep one writer, write `backup` on the line of every member",
+            proxy.head.heading,
+        )
+
+
+def missing_checks(proxy: Proxy) -> Iterator[Finding]:
+    """Yield a finding if the members lack the health check that the fixed servers have."""
+    has_checks = any("check" in proxy.options_of(line) for line in _fixed(proxy))
+    if has_checks and any({"check", "track"}.isdisjoint(proxy.options_of(line)) for line in _members(proxy)):
+        yield Finding(f"in {proxy.title}, members get no health check: write `check` on their line", proxy.head.heading)
+
+
+def fixed_choices(proxy: Proxy) -> Iterator[Finding]:
+    """Yield a finding for each `use-server` that names a server which a member may replace, or has replaced."""
+    replaceable = _active(proxy, _fixed(proxy))
+    lasting = {_name(line) for line in proxy.all("server") if line not in replaceable}
+    for rule in proxy.all("use-server"):
+        if _name(rule) not in lasting and "%" not in _name(rule):
+            yield Finding(
+                f"HAProxy refuses `use-server {_name(rule)}` whenever {proxy.title} lacks that server: "
+                "if a member takes its place, write the rule in the loop, with `{{ server.name }}`",
+                rule.text,
+            )
+
+
 def _name(line: ConfigLine) -> str:
     return "".join(line.words[1:2])
 
 
-def _is_member(server: ConfigLine) -> bool:
-    return _name(server) in _MEMBERS
+def _members(proxy: Proxy) -> list[ConfigLine]:
+    return [line for line in proxy.all("server") if _name(line) in _MEMBERS]
+
+
+def _fixed(proxy: Proxy) -> list[ConfigLine]:
+    return [line for line in proxy.all("server") if _name(line) not in _MEMBERS]
+
+
+def _active(proxy: Proxy, servers: list[ConfigLine]) -> list[ConfigLine]:
+    """Return the servers that get requests while all are up."""
+    enabled = (line for line in servers if {"backup", "disabled"}.isdisjoint(proxy.options_of(line)))
+    return [line for line in enabled if _value(proxy, line, "weight") != "0"]
 
 
 def _value(proxy: Proxy, server: ConfigLine, option: str) -> str:
