@@ -1,4 +1,4 @@
-"""Receivers of rosterd's messages on loopback: a real SMTP server, and a web server for webhooks and heartbeats."""
+"""Receivers of rosterd's messages: a real SMTP server, and a web server for webhooks and heartbeats."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ class Inbox:
 
 
 @contextmanager
-def mail_server(**options) -> Iterator[Inbox]:
+def mail_server(address: str = "127.0.0.1", **options) -> Iterator[Inbox]:
     """Run a mail server with these options of aiosmtpd."""
-    port = free_port()
-    inbox = Inbox(f"mailto://127.0.0.1:{port}?from=rosterd@example.org&to={SECRET}@example.org")
+    port = free_port(address)
+    inbox = Inbox(f"mailto://{address}:{port}?from=rosterd@example.org&to={SECRET}@example.org")
 
     class Handler:
         async def handle_DATA(self, _server, _session, envelope) -> str:  # noqa: N802  aiosmtpd's name
@@ -44,7 +44,7 @@ def mail_server(**options) -> Iterator[Inbox]:
             inbox.messages.append(f"{mail['Subject']}\n{mail.get_body(('plain',)).get_content()}")
             return "250 OK"
 
-    server = Controller(Handler(), "127.0.0.1", port, ready_timeout=30, server_hostname="mail", **options)
+    server = Controller(Handler(), address, port, ready_timeout=30, server_hostname="mail", **options)
     server.start()
     try:
         yield inbox
@@ -53,7 +53,7 @@ def mail_server(**options) -> Iterator[Inbox]:
 
 
 @contextmanager
-def webhook() -> Iterator[Inbox]:
+def webhook(address: str = "127.0.0.1") -> Iterator[Inbox]:
     """Run a web server that quotes the request's path in each response, as many do in an error."""
     inbox, closing = Inbox(), threading.Event()
 
@@ -75,9 +75,9 @@ def webhook() -> Iterator[Inbox]:
         def _respond(self, status: int) -> None:
             self.wfile.write(f"HTTP/1.0 {status} {self.path}\r\n\r\n{self.path}".encode())
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        inbox.url = f"json://127.0.0.1:{server.server_port}/{SECRET}?rto=60"
-        inbox.heartbeat_url = f"http://127.0.0.1:{server.server_port}/{SECRET}/{{balancer}}"
+    with ThreadingHTTPServer((address, 0), Handler) as server:
+        inbox.url = f"json://{address}:{server.server_port}/{SECRET}?rto=60"
+        inbox.heartbeat_url = f"http://{address}:{server.server_port}/{SECRET}/{{balancer}}"
         threading.Thread(target=server.serve_forever, args=(0.05,)).start()
         try:
             yield inbox

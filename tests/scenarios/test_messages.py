@@ -1,11 +1,24 @@
 """A whole balancer tells a mail server and a webhook of its problems."""
 
 import json
+import sys
 
 from testbed.balancer import Balancer, replace
 from testbed.receivers import SECRET, Inbox, mail_server, webhook
 
 AFTER_S = 3
+LOGS_IMPORTS = """
+import runpy, sys
+
+class Spy:
+    def find_spec(self, name, path, target=None):
+        if name in ("apprise", "rosterd.notify"):
+            with open({file!r}, "a") as file:
+                print(name, file=file)
+
+sys.meta_path.insert(0, Spy())
+runpy.run_module("rosterd", run_name="__main__")
+"""
 
 
 def wait_message(balancer: Balancer, inbox: Inbox, words: str) -> str:
@@ -105,3 +118,15 @@ def test_commands_refuse_a_wrong_url_and_fail_unless_each_receiver_accepts(tmp_p
         assert len(mail.messages) == 2
         balancer.write_settings({"notify": {"urls": [hook.url.replace("json", "http")]}})
         assert exit_code("notify", "--test") == exit_code("check") == 3
+
+
+def test_nothing_is_loaded_without_the_section_and_the_daemon_never_loads_apprise(tmp_path):
+    with webhook() as hook, Balancer(tmp_path) as balancer:
+        imported = tmp_path / "imported"
+        balancer.daemon.program = (sys.executable, "-c", LOGS_IMPORTS.format(file=str(imported)))
+        balancer.start()
+        balancer.daemon.wait_event("problem.raised")
+        assert not imported.exists()
+        balancer.write_settings({"notify": {"urls": [hook.url], "after_s": 0}})
+        wait_message(balancer, hook, "not serving")
+        assert imported.read_text().split() == ["rosterd.notify"]
