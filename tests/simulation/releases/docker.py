@@ -355,9 +355,13 @@ class Docker:
         return f"{stamp}this is {container.version}\n".encode()
 
     def get(self, url, **_options):
-        """Only for a container's changes, and for its log, which comes in frames."""
+        """Only for a container's changes, and for its log."""
         if url.endswith("/changes"):
             return changes_response(self._find(url.split("/")[-2]).files)
+        return self.get_log(url)
+
+    def get_log(self, url):
+        """It comes in frames."""
         line, response = self.logs(url.split("/")[-2], timestamps=True), Response()
         response.status_code, response.raw = 200, io.BytesIO(b"\1\0\0\0" + len(line).to_bytes(4) + line)
         return response

@@ -101,7 +101,7 @@ def test_a_release_does_without_the_log_and_the_reader_is_told(world, trouble, r
     if trouble == "full disk":
         monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=4096))
     else:
-        world.web1.docker.get = fail
+        world.web1.docker.get_log = fail
     release(world)
     assert found(world, "web", since=EVER) == (["web"], [])
     (warning,) = capsys.readouterr().err.splitlines()
@@ -110,13 +110,13 @@ def test_a_release_does_without_the_log_and_the_reader_is_told(world, trouble, r
 
 
 def delay_logs(world, seconds):
-    get = world.web1.docker.get
+    get = world.web1.docker.get_log
 
     def slow_get(url, **options):
         world.scheduler.sleep(seconds)
         return get(url, **options)
 
-    world.web1.docker.get = slow_get
+    world.web1.docker.get_log = slow_get
 
 
 def test_a_removal_waits_for_a_busy_engine(world, capsys):
@@ -134,14 +134,14 @@ def test_held_requests_do_not_wait_for_a_busy_engine_and_the_gap_is_named(world,
 
 
 def test_the_lines_before_an_error_of_the_engine_are_kept(world, capsys):
-    get, error = world.web1.docker.get, b"Error grabbing logs: log message is too large\n"
+    get, error = world.web1.docker.get_log, b"Error grabbing logs: log message is too large\n"
 
     def failing_get(url, **options):
         response = get(url, **options)
         response.raw = io.BytesIO(response.raw.read() + b"\3\0\0\0" + len(error).to_bytes(4) + error)
         return response
 
-    world.web1.docker.get = failing_get
+    world.web1.docker.get_log = failing_get
     release(world)
     assert found(world, "web", release=1) == ([], ["web app1"])
     assert "may lack lines: Docker says: Error grabbing logs" in capsys.readouterr().err

@@ -4,6 +4,7 @@ import re
 from contextlib import closing
 
 import pytest
+from requests import ReadTimeout
 
 from rosterd_ctl.commands.lost_files import LIMIT_S, START_S
 from rosterd_ctl.planning.stored_files import new_storage
@@ -129,6 +130,20 @@ def test_slow_engine_ends_the_search_but_not_the_refusal(world):
     restart = world.restart()
     assert not warned(restart, LOST)
     assert "diff shop-web-1" in restart.output
+
+
+def test_release_does_not_wait_for_changes_that_never_come(world):
+    def hanging_get(url, timeout=3600, **options):
+        if not url.endswith("/changes"):
+            return get(url, **options)
+        waits.append(timeout)
+        world.scheduler.sleep(timeout)
+        raise ReadTimeout
+
+    world.deploy()
+    waits, get, world.web1.docker.get = [], world.web1.docker.get, hanging_get
+    assert world.restart().exit_code == 0
+    assert max(waits) <= LIMIT_S
 
 
 @pytest.mark.parametrize("is_down", [False, True])
