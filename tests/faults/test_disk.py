@@ -23,9 +23,9 @@ from demo.traffic.load import LoadPlan, failures
 from demo.waiting import ask_until
 from rosterd.api.problems.verdict import severity_of
 from testbed.balancer import Balancer
-from testbed.receivers import webhook
 from testbed.load import PATIENT_S, load_in_a_task
 from testbed.polling import until
+from testbed.receivers import webhook
 from tests.support.answering import answering
 from tests.support.supervised_cluster import supervised_cluster
 
