@@ -91,6 +91,7 @@ def prepare(environ: Mapping[str, str]) -> dict[str, str]:
         place.mkdir(parents=True, exist_ok=True)
     forget_gone(spool)
     (Path(environ["NODE_RUN"]) / "collector-found").unlink(missing_ok=True)  # by rsyslog.sh, in an earlier start
+    (Path(environ["NODE_RUN"]) / "supervisor.sock").unlink(missing_ok=True)  # supervisord would say so, and not in JSON
     if environ.get(STABLE_ADDRESSES, "true").lower() in FALSE:
         disable_stored_servers(Path(environ["NODE_STATE"]))
     for variable in (*SHARED_KEYS, *OWN_KEYS):

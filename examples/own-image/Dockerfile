@@ -1,11 +1,13 @@
 FROM debian:trixie-slim
-RUN apt-get update -qq && apt-get install -qq --no-install-recommends haproxy python3-venv serf >/dev/null
+RUN apt-get update -qq && apt-get install -qq --no-install-recommends haproxy jq python3-venv serf >/dev/null
 COPY wheels /tmp/wheels
-RUN python3 -m venv /opt/venv && /opt/venv/bin/pip install --quiet --find-links /tmp/wheels /tmp/wheels/rosterd-*.whl \
- && useradd --system --uid 900 --user-group rosterd \
+RUN python3 -m venv /opt/venv
+RUN /opt/venv/bin/pip install --require-hashes --only-binary :all: --find-links /tmp/wheels -r /tmp/wheels/balancer.lock
+RUN /opt/venv/bin/pip install --no-deps --no-index --no-build-isolation /tmp/wheels/rosterd-[0-9]*.whl
+RUN useradd --system --uid 900 --user-group rosterd \
  && install -d -o rosterd -g rosterd -m 750 /run/rosterd /var/lib/rosterd /var/log/rosterd \
  && mkdir /etc/rosterd && cd /opt/venv/share/rosterd && cp -r rosterd.toml haproxy.cfg.j2 errors /etc/rosterd/
-COPY supervisord.conf /etc/
+COPY json-output.sh supervisord.conf /etc/
 ENV PATH=/opt/venv/bin:$PATH \
     NODE_SUPERVISORD=/opt/venv/bin/supervisord \
     NODE_RUN=/run/rosterd NODE_SPOOL=/run/rosterd/spool NODE_STATE=/var/lib/rosterd NODE_LOGS=/var/log/rosterd \

@@ -79,6 +79,8 @@ def test_example_serves_follows_edits_and_finds_its_nodes_after_restarts(lab):
 
     site.restart()
     site.until_served()
+    site.run(f"docker kill {BALANCER}; docker start {BALANCER}")
+    site.until_served()
     assert any(line.get("path") == "/private" for line in site.log())
     site.replace_at_another_address()
     site.until_served()
@@ -106,6 +108,7 @@ def test_balancer_without_a_key_is_found_at_its_address_and_else_names_the_remed
 def test_own_image_logs_json_and_starts_haproxy_once(lab, tmp_path):
     recipe = shutil.copytree(EXAMPLE.with_name("own-image"), tmp_path / "own-image")
     build_rosterd(shutil.copytree(WHEELS, recipe / "wheels", dirs_exist_ok=True))
+    shutil.copy(HOME / "requirements" / "balancer.lock", recipe / "wheels")
     dockerfile = recipe / "Dockerfile"  # a container may not reach the package index
     dockerfile.write_text(dockerfile.read_text().replace("--find-links", "--no-index --find-links"))
     site = Site(lab, build(recipe))
