@@ -307,7 +307,7 @@ def way_back(settings: AgentSettings, remembered: Mapping[str, str]) -> WayBack:
 
 def _is_own_endpoint(endpoint: str, settings: AgentSettings) -> bool:
     address, port = split_endpoint(endpoint, GOSSIP_PORT)
-    return port == settings.gossip_port and (address == settings.address or is_own(address))
+    return port == settings.gossip_port and (address in (settings.address, settings.advertise) or is_own(address))
 
 
 def _listens(endpoint: str) -> bool:

@@ -6,11 +6,12 @@ services:
       ROSTERD_OVERRIDES: /etc/rosterd/local/rosterd.toml
       ROSTERD_PROXY__TEMPLATE_FILE: /etc/rosterd/local/haproxy.cfg.j2
       SERF_ENCRYPT_KEY_FILE: /run/secrets/gossip_key  # "" in a cluster that has no key
+      SERF_JOIN: ${SEEDS:-}  # members of a cluster that exists, with commas
+      ROSTERD_SERF__SEEDS: ${SEEDS:-[]}
       LOGS_FORMAT: json
       HAPROXY_CLOSE_IDLE: "true"
     volumes: ["./rosterd:/etc/rosterd/local:ro", "state:/var/lib/rosterd"]
     secrets: [gossip_key]
-    networks: {default: {aliases: [cluster]}}  # balancers find each other by this name
     restart: unless-stopped
     stop_grace_period: 60s
   web:

@@ -99,6 +99,7 @@ def running(directory: Path, prefix: tuple[str, ...], *lines: str) -> Iterator[H
     """Run a HAProxy at port 80, with these lines in its section global."""
     group = grp.getgrgid(pwd.getpwnam("haproxy").pw_gid).gr_name
     here = tuple(word.replace("--regid=rosterd", f"--regid={group}") for word in prefix)
+    here = tuple(word.replace("/var/lib/rosterd", str(directory)) for word in here)
     haproxy = HAProxyProcess(directory, prefix=here)
     haproxy.address, haproxy.port = free_address(80), 80
     text = haproxy.text(STRUCTURE).replace("global\n", "".join(("global\n", *(f"    {line}\n" for line in lines))), 1)

@@ -330,6 +330,11 @@ def test_remembered_members_are_dialled_only_with_a_gossip_key(environ):
         assert way_back(replace(settings, encrypt_key=KEY), remembered) == WayBack([listening], [silent])
 
 
+def test_balancer_behind_a_published_port_knows_its_former_name(environ):
+    settings = replace(read_settings(environ), role="balancer", address=None, advertise="192.0.2.1")
+    assert way_back(settings, {"here-cc": "192.0.2.1:7946"}) == WayBack(former_name="here-cc")
+
+
 def test_address_of_the_machine_is_its_own() -> None:
     assert is_own("127.0.0.1")
     assert not is_own("192.0.2.1")
