@@ -101,6 +101,19 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
             "python3 -m haproxy.node.keys replace </run/node/keyring'"
         ),
     ),
+    "needs a container engine; tests/e2e/test_own_config.py has one": (
+        'echo "GOSSIP_KEY=$(docker run --rm rosterd-balancer serf keygen)" >.env',
+        "docker compose run --rm balancer rosterd check",
+        "docker compose up -d --scale web=3",
+        "docker compose exec balancer serf members",
+        "docker compose exec balancer supervisorctl status",
+        "docker compose logs --no-log-prefix balancer | jq .",
+        "docker compose exec --index 1 web serf tags -set state=drain",
+        "docker compose exec --index 1 web serf tags -delete state",
+        "make dist",
+        "install -Dt examples/own-image/wheels dist/rosterd-*.whl requirements/balancer.lock",
+        "docker build -t my-balancer examples/own-image",
+    ),
     "needs a container engine, ports 80 and 443, and the reader's images": (
         "docker compose up -d",
         "curl -fsS --retry 10 --retry-all-errors http://localhost/",
