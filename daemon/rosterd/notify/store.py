@@ -1,11 +1,15 @@
 """Keeps what was announced and what waits, so that a restart neither repeats nor forgets a message.
 
-While the state directory cannot be written, as on a full disk, the file is beside HAProxy's socket, which is usually
-in memory. It has no URL.
+While the state directory cannot be written, as on a full disk, a spare file beside HAProxy's socket takes over. That
+folder may be on the same disk, so the spare file holds its space with blanks, and is overwritten in place. Neither
+file has a URL.
 """
 
 from __future__ import annotations
 
+import contextlib
+import json
+import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -27,6 +31,9 @@ class Stored:
     outboxes: Mapping[str, Outbox] = field(default_factory=dict)
 
 
+SPARE_BYTES: Final = 128 * 1024
+"""Enough for a few hundred problems."""
+
 _FORMAT: Final = TypeAdapter(Stored)
 
 
@@ -38,14 +45,24 @@ class Store:
         self._spare = StoredJson(runtime_dir / "messages.spare.json", _FORMAT.validate_python)
 
     def read(self) -> Stored:
-        return self._spare.read() or self._file.read() or Stored()
+        with contextlib.suppress(OSError, ValueError):  # it is usually blank
+            if newer := self._spare.read():
+                return newer
+        return self._file.read() or Stored()
 
     def write(self, stored: Stored) -> None:
-        """Write the file. An error is raised even if the spare file has taken its place, which a reboot loses."""
+        """Write the file. An error is raised even if the spare file has taken its place, which may not last."""
         fields = _FORMAT.dump_python(stored)
         try:
             self._file.write(fields)
         except (OSError, ValueError):
-            self._spare.write(fields)
+            self._overwrite_spare(json.dumps({"version": 1, **fields}))
             raise
-        self._spare.path.unlink(missing_ok=True)
+        with contextlib.suppress(OSError):  # the folder may be HAProxy's alone
+            self._overwrite_spare("")
+
+    def _overwrite_spare(self, text: str) -> None:
+        descriptor = os.open(self._spare.path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)
+        with os.fdopen(descriptor, "wb") as file:
+            file.write(text.encode().ljust(SPARE_BYTES))
+            file.truncate()

@@ -38,7 +38,7 @@ class Message:
 
 def trial_message(balancer: str) -> Message:
     body = f"This is a test. The balancer {balancer} will send its problems here."
-    return Message(_inert(f"rosterd on {balancer}: test", MAX_TITLE), _inert(body, MAX_LINE), "info")
+    return Message(_inert(f"Balancer {balancer}: test", MAX_TITLE), _inert(body, MAX_LINE), "info")
 
 
 def message_of(balancer: str, notices: Iterable[Notice]) -> Message:
@@ -50,8 +50,7 @@ def message_of(balancer: str, notices: Iterable[Notice]) -> Message:
     body = "\n\n".join("\n".join(_inert(line, MAX_LINE) for line in lines) for lines in paragraphs)
 
     first, *others = lasting or ended
-    more = f", and {len(others)} more" if others else ""
-    title = _inert(f"rosterd on {balancer}: {_summary(first)}{more}", MAX_TITLE)
+    title = _inert(f"Balancer {balancer}: {_summary(first)}{_and_others(others)}", MAX_TITLE)
     if not lasting:
         return Message(title, body, "success")
     return Message(title, body, "failure" if first.finding.severity == CRITICAL else "warning")
@@ -95,6 +94,14 @@ def _summary(notice: Notice) -> str:
     if finding.headline and notice.ended_at is None:
         return f"{_state(notice)}: {finding.headline}"
     return f"{_heading(notice)} ({finding.subject})" if finding.subject else _heading(notice)
+
+
+def _and_others(others: Sequence[Notice]) -> str:
+    """Return the end of a title. It names a lost machine, which probably explains the rest."""
+    lost = [each for each in others if each.finding.is_lost_machine and each.ended_at is None]
+    cause = f", {lost[0].finding.headline}" if lost else ""
+    has_more = len(others) > (1 if lost else 0)
+    return f"{cause}, and more" if has_more else cause
 
 
 def _heading(notice: Notice) -> str:

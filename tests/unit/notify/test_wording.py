@@ -6,8 +6,9 @@ from rosterd.notify.wording import message_of
 
 def test_message_of_many_sites_is_short_and_names_each():
     sites = [Notice(Finding("not serving", f"site{n:02}", 2, f"site{n:02} has no server", "ask"), 0) for n in range(20)]
-    message = message_of("lb1", [Notice(Finding("host", "web2", 1, "web2 is lost", "boot it"), 0), *sites])
-    assert all(words in message.title for words in ("lb1", "CRITICAL", "not serving"))
+    lost = Finding("missing", "web2", 1, "web2 is lost", "boot it", is_lost_machine=True, headline="web2 is missing")
+    message = message_of("lb1", [Notice(lost, 0), *sites])
+    assert all(words in message.title for words in ("lb1", "CRITICAL", "not serving", "web2"))
     assert all(words in message.body for words in ("web2 is lost", "boot it", *(f"site{n:02}" for n in range(20))))
     assert len(message.body) < 500
     assert message.level == "failure"
