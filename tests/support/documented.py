@@ -282,7 +282,6 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterd-node drain --wait",
         "rosterd-node ready",
         "rosterd-node service api --port 8001",
-        "cp /etc/haproxy/haproxy.cfg /etc/rosterd/haproxy.cfg.j2",
         "systemctl stop haproxy",
         "apt install haproxy serf procps",
         "install -m 644 haproxy.cfg.j2 rosterd.toml supervisord.conf /etc/rosterd/",
