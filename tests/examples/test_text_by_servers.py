@@ -19,7 +19,7 @@ from tests.support.ported import EXAMPLES
 from tests.support.rendering import block, extending
 
 WHOLE = (EXAMPLES / "lab" / "haproxy.cfg.j2").read_text(encoding="utf-8")
-LOOP = "{% for server in services[0].servers %}\n"
+LOOP = '{% for server in services["nodes"].servers %}\n'
 ADDRESSES = "{% for server in service.servers %} {{ server.address }}{% endfor +%}\n"
 ACL = f"    acl is_member hdr(x-node) -m str{ADDRESSES}    http-request deny deny_status 403 if !is_member\n"
 EDIT = block("frontend", "    http-response set-header x-edited yes")
@@ -250,7 +250,10 @@ def test_server_that_the_template_has_only_without_members_is_replaced_without_a
 
 def test_difference_that_remains_after_a_reload_causes_no_further_reload(started: Started) -> None:
     """The template has no ids. An edit of it is rejected, and the remaining difference is in the status."""
-    balancer = started(WHOLE.replace(" id {{ server.id }}", ""), {"proxy": {"apply_mode": "reload"}})
+    balancer = started(
+        WHOLE.replace("server.line", 'server.line | replace(" id %d" % server.id, "")'),
+        {"proxy": {"apply_mode": "reload"}},
+    )
     web = balancer.add_web()
     balancer.until(lambda: balancer.answering(4) == {web.address}, "answers of the member")
     text = balancer.template.read_text(encoding="utf-8")

@@ -112,13 +112,11 @@ def test_template_that_fails_for_some_members_only_is_reported_once(
 def test_edit_that_hides_haproxy_from_the_daemon_is_rejected(
     balancer: Balancer, web: WebNode, add_web: Callable[[], WebNode]
 ) -> None:
-    """HAProxy would accept the reload, and the daemon could not reach the new worker."""
+    """HAProxy would accept the reload, and the daemon could not control the new worker."""
     mark, good = balancer.daemon.mark(), balancer.template.read_text()
-    balancer.edit_template(
-        good.replace("stats socket {{ proxy.runtime_socket }}", f"stats socket {balancer.directory}/x")
-    )
+    balancer.edit_template(good.replace("level admin", "level user"))
     error = balancer.daemon.wait_event("config.candidate_rejected", mark)["error"]
-    assert "section global has no runtim" in error
+    assert "lacks `level admin`" in error
     balancer.wait_ready()
     balancer.wait_converged()
     assert balancer.running_names() == {web.name}

@@ -101,6 +101,15 @@ def test_machines_move_from_their_old_lines_without_losing_a_request_or_a_sessio
     assert balancer.running_names() == {"web1", "web2-a"}
 
 
+def test_added_socket_is_restored_if_it_is_removed(balancer):
+    balancer.start()
+    mark = balancer.daemon.mark()
+    balancer.haproxy.runtime_socket.unlink()
+    balancer.daemon.wait_event("proxy.reloaded", mark)
+    balancer.wait_ready()
+    balancer.wait_served(balancer.add_web())
+
+
 def test_include_logs_each_request_as_json_and_changes_none(balancer, tmp_path):
     balancer.start()
     web = balancer.add_web()

@@ -117,9 +117,7 @@ class InProcessRenderer:
 
     async def configuration(self, blueprint: ConfigRevision, variables: Variables) -> str:
         """Return the template's text with these variables."""
-        return rendering.finished(
-            rendered(blueprint.template, variables), blueprint.settings.proxy, variables.structure
-        )
+        return rendering.finished(rendered(blueprint.template, variables), variables.proxy, variables.structure)
 
     async def separated(self, blueprint, variables, loops):
         return separated(blueprint.template, variables, loops, MAX_TEXT)

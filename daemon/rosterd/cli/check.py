@@ -16,7 +16,7 @@ from rosterd.certificates.admission import Admission, uncovered
 from rosterd.certificates.changes import Wanted, covers
 from rosterd.certificates.folder import NOTHING_FOUND
 from rosterd.cli.dry_run import check_against_daemon, revision_of
-from rosterd.cli.review import review
+from rosterd.cli.review import CANNOT_START, review
 from rosterd.config.files import load_within
 from rosterd.config.ignored_settings import ignored_settings
 from rosterd.config.older_templates import outdated_lines
@@ -59,8 +59,8 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     samples = [in_each_service(sampled.services, servers) for servers in ((), SAMPLES)]
     texts = [asyncio.run(_text_of(renderer, sampled, backends)) for backends in samples]
     # An error ends the command, so these come first: one run shows all that a file needs.
-    if revision.template.has_own_lines:
-        _warn(asyncio.run(review(renderer, sampled)))
+    findings = asyncio.run(review(renderer, sampled)) if revision.template.has_own_lines else []
+    _warn(findings)
     revision.check_rules()
     check_against_daemon(revision)
     of_haproxy = check_texts(loaded.proxy, texts, revision.template.source, certificates.copies)
@@ -72,6 +72,8 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     if why := asyncio.run(renderer.separated(sampled, sampled.without_servers, loops)).obstacle:
         click.echo(f"note: each change renders the whole template, which is slow with thousands of servers: {why}")
     click.echo(f"settings, template {loaded.proxy.template_file} and the configuration made from them are valid")
+    if any(CANNOT_START in each for each in findings):
+        click.echo("rosterd: HAProxy will not start until you change the lines that are named first above", err=True)
     return 0
 
 

@@ -31,6 +31,8 @@ from rosterd.proxy.start_forecast import lost_logs, start_problems
 from rosterd.settings import ProxySettings
 from rosterd.system.file_reader import FilesHang, read_within
 
+CANNOT_START = "HAProxy cannot start here"
+
 _NEWCOMER = replace(SAMPLES[0], name="sample-new", id=4, address=IPv4Address("192.0.2.4"))
 """It sorts before the samples, and so moves each of them to another position."""
 
@@ -54,7 +56,7 @@ async def review(renderer: Renders, revision: ConfigRevision) -> list[str]:
 def _of_machine(text: str, proxy: ProxySettings, version: str) -> Iterator[Finding]:
     lines, running = text.split("\n"), master_of(proxy).process_context()
     for (number, words), why in start_problems(text, proxy, running, version_of(version)):
-        yield Finding(f"HAProxy cannot start here with `{words}`: {why}", lines[number - 1])
+        yield Finding(f"{CANNOT_START} with `{words}`: {why}", lines[number - 1])
     for (number, _), why in lost_logs(text, proxy):
         yield Finding(why, lines[number - 1])
 
@@ -72,5 +74,6 @@ def _of_text(revision: ConfigRevision, sampled: Desired, joined: Desired, versio
             yield from fixed_choices(proxy)
     if sampled.contents and joined.contents:
         yield from overridden_description(sampled.contents)
-        if settings.proxy.apply_mode == "runtime":
+        # Server lines that break a rule would pass for lines that depend on the servers.
+        if settings.proxy.apply_mode == "runtime" and not revision.broken_rules:
             yield from join_reloads(sampled.contents, joined.contents, proxies, version, settings.reload)

@@ -100,7 +100,7 @@ class Renderer:
 
     async def configuration(self, revision: ConfigRevision, variables: Variables) -> str:
         (text,) = await self.texts(revision.template, [variables])
-        return finished(text, revision.without_servers.proxy, variables.structure)
+        return finished(text, variables.proxy, variables.structure)
 
     async def separated(self, revision: ConfigRevision, variables: Variables, loops: Loops) -> Separated:
         return Separated(*await self.texts(revision.template, [variables], loops=loops))

@@ -33,7 +33,7 @@ from rosterd.model.memo import once_for_each
 from rosterd.model.running import WAIT_SERVER_ID
 from rosterd.paths import ACME_MAP, CERTIFICATES, DEFAULT_CERTIFICATE
 from rosterd.policy.rules import RING_POSITIONS, free_id
-from rosterd.proxy.config_text.control_lines import with_description, with_runtime_socket
+from rosterd.proxy.config_text.control_lines import with_description, with_prompt_checks, with_runtime_socket
 from rosterd.proxy.config_text.lines import section_texts
 from rosterd.proxy.config_text.parser import ConfigParser, ParsedSection, dynamic_backends
 from rosterd.proxy.config_text.state_file import with_server_state
@@ -207,6 +207,7 @@ def with_servers(without: Variables, backends: Iterable[Backend]) -> Variables:
 def finished(text: str, proxy: ProxySettings | ProxyView, structure: str) -> str:
     """Return the configuration: the template's text with the lines that rosterd needs, where they are missing."""
     text = with_runtime_socket(text, str(proxy.runtime_socket), proxy.group)
+    text = with_prompt_checks(text, proxy.health_check_spread_s)
     text = with_description(text, structure)
     return with_server_state(text, str(proxy.server_state_file))
 

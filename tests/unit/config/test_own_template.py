@@ -140,3 +140,11 @@ def test_no_member_can_claim_a_listener_of_the_template():
 def test_node_that_is_named_like_an_option_keeps_its_cookie(node):
     desired = desired_of(revision_of(BACKEND), (Backend("web", (replace(SAMPLES[0], node_tag=node),)),))
     assert list(desired.contents.options.values()) == [("check", "cookie", node)]
+
+
+@pytest.mark.parametrize(
+    ("line", "spreads"), [("", ["2ms"]), ("max-spread-checks 1s", ["1s"]), ("description rosterd:{{ structure }}", [])]
+)
+def test_first_checks_are_prompt_unless_the_template_decides(line, spreads):
+    lines = lines_of(f"global\n    {line}\n{BACKEND}")
+    assert [line.words[1] for line in lines if line.words[0] == "max-spread-checks"] == spreads

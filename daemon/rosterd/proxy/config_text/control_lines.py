@@ -1,4 +1,4 @@
-"""The two lines of `global` by which rosterd controls HAProxy, for a template that lacks them. Pure.
+"""The lines of `global` by which rosterd controls HAProxy, for a template that lacks them. Pure.
 
 The `description` tells which configuration a worker runs, and the runtime socket takes rosterd's commands.
 """
@@ -41,6 +41,17 @@ def with_runtime_socket(text: str, path: str, group: str | None) -> str:
     if group:
         options += f" group {group}"
     return _added_to_global(text, f"    stats socket {path} {options}  # by rosterd\n")
+
+
+def with_prompt_checks(text: str, spread_s: float) -> str:
+    """Return the configuration with `max-spread-checks`, unless it has that line or rosterd's description.
+
+    Servers that return together would otherwise come up one by one, and the first would take the others' sessions.
+    Earlier releases required the description, and their templates keep the checks that they had.
+    """
+    if any(_is_our_description(line) or line.words[0] == "max-spread-checks" for line in _global_lines(text)):
+        return text
+    return _added_to_global(text, f"    max-spread-checks {max(1, round(spread_s * 1000))}ms  # by rosterd\n")
 
 
 def _is_our_description(line: ConfigLine) -> bool:
