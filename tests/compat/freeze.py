@@ -207,7 +207,6 @@ def freeze(commit):
         web2.kill()
         until_served(lab, web1, 1, "static.example.org")
         deploy_wiki(laptop, wiki, "my-app")
-        wiki.run("snapshots")
         records |= {f"{host.name}.jsonl": engine_of(host) for host in (laptop.host, web1)}
         records["lock.json"] = lock_messages((laptop.home / "web1").read_text())
         records |= own_files_of(web1)

@@ -24,6 +24,8 @@ from tests.compat.releases import EIGHTH, SEVENTH, sparing
 pytestmark = [needs_lab, pytest.mark.usefixtures("images")]
 
 IMAGE = "rosterd-registrar"
+START = json.loads((FROZEN / SEVENTH / "lock.json").read_bytes())
+"""The lock's command and greeting. In their place, the record of 0.7.0 has those of `rosterctl snapshots`."""
 FOLDER, VOLUME = "/var/lib/rosterctl/projects/wiki", "wiki_data"
 
 
@@ -47,7 +49,7 @@ class Wiki:
         return json.loads(self.renamed(self.recorded["exchanges"][kind]["sent"]))
 
     def lock_command(self) -> list[str]:
-        arguments = [self.renamed(argument) for argument in self.recorded["command"]]
+        arguments = [self.renamed(argument) for argument in START["command"]]
         arguments[0] = f"--name={self.lock}"
         arguments[arguments.index("-m") - 1] = IMAGE
         return ["docker", "run", "--interactive", *arguments]
@@ -118,7 +120,7 @@ def test_lock_greets_and_stores_the_history_and_the_ledger(wiki: Wiki) -> None:
     for digest in ("kept", "outdated"):
         (shipped / digest).mkdir(parents=True)
     with locked(wiki) as lock:
-        assert lock.greeting[0] == wiki.recorded["greeting"][0] == "this guard keeps a ledger\n"
+        assert lock.greeting[0] == START["greeting"][0] == "this guard keeps a ledger\n"
         lock.send(wiki.message("sign of life"))
         lock.send(records)
         assert {name: (wiki.folder / f"{name}.json").read_text() for name in records} == records
@@ -127,7 +129,12 @@ def test_lock_greets_and_stores_the_history_and_the_ledger(wiki: Wiki) -> None:
 
 
 def test_frozen_snapshots_are_listed_and_restored_and_new_ones_are_taken(wiki: Wiki) -> None:
-    frozen = json.loads(wiki.renamed(wiki.recorded["exchanges"]["snapshot list"]["received"][0]))["copies"]
+    frozen = [
+        json.loads(about.read_bytes()) | {"number": int(about.parent.name)}
+        for about in sorted(wiki.folder.glob("snapshots/*/about.json"))
+    ]
+    listed, *_ = json.loads(wiki.recorded["exchanges"]["snapshot list"]["received"][0])["copies"]
+    assert listed == json.loads(json.dumps(frozen[0]).replace(wiki.volume, VOLUME))
     assert {snapshot["reason"] for snapshot in frozen} == {"release", "failed", "restore"}
     restore = wiki.message("snapshot restore")
     with locked(wiki) as lock:
