@@ -35,6 +35,17 @@ def test_new_storage_belongs_to_its_writer_and_other_storage_stays(web: Host) ->
     assert list(map(owner_and_mode, (new.parent, old))) == [(0, 0o755)] * 2
 
 
+def test_a_volume_of_another_user_is_handed_over_only_while_it_is_empty(web: Host) -> None:
+    site = Uploads(web, "other-user")
+    for user in "99", "1234":
+        site.define(user=user, volumes=["files:/uploads"])
+        site.deploy()
+    site.python("open('/uploads/a', 'w')")
+    site.define(user="77", volumes=["files:/uploads"])
+    site.deploy()
+    assert site.python("import os; print(os.stat('/uploads').st_uid)") == "1234\n"
+
+
 def test_an_external_volume_keeps_its_owner(web: Host) -> None:
     site = Uploads(web, "external")
     web.docker("volume", "create", "files")
@@ -52,7 +63,8 @@ def test_files_of_all_replicas_are_carried_into_a_folder(web: Host) -> None:
         site.store(name, name, replica)
         site.store("same", name, replica)
     site.define(user="1234", volumes=["./my uploads:/uploads"])
-    refusal = site.deploy(exit_code=2)
+    refusal = site.deploy("--skip-init --wait 90", exit_code=2)
+    assert "deploy --yes --skip-init --wait=90 --watch=0" in refusal
     site.follow(refusal)
     site.follow(refusal, exit_code=1)
     site.store("c", "c")

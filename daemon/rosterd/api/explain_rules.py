@@ -76,7 +76,8 @@ def _access(report: Report, service: ServiceSettings, client: Address | None) ->
         networks = ", ".join(map(str, service.allow))
         address = (client.ipv4_mapped or client) if isinstance(client, IPv6Address) else client
         if address is None:
-            yield Effect("allow", f"403 for clients outside {networks}; try one with --client")
+            bypass = "unless they reach a server's own or published port"
+            yield Effect("allow", f"403 for clients outside {networks}, {bypass}; try one with --client")
         elif network := next((each for each in service.allow if address in each), None):
             yield Effect("allow", f"{address} is in {network}")
         else:

@@ -16,7 +16,7 @@ from rosterd_ctl.commands.session import Session
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import Hint, docker_on, rosterctl
 from rosterd_ctl.planning import stored_files
-from rosterd_ctl.planning.plan import Plan
+from rosterd_ctl.planning.plan import Plan, Request
 from rosterd_ctl.project.model import Mount, Project, Storage
 from rosterd_ctl.remote.container_files import read_changes, read_status
 from rosterd_ctl.remote.engine import ignore_failure
@@ -55,8 +55,8 @@ class _Covered:
         return f"~/{shlex.quote(name)}"
 
 
-def refuse_covered_files(session: Session, plan: Plan, named: Sequence[str]) -> None:
-    """Raise Refused if a deploy of the `named` services would lose such files, with the commands that keep them."""
+def refuse_covered_files(session: Session, plan: Plan, request: Request) -> None:
+    """Raise Refused if a deploy would lose such files, with the commands that keep them."""
     found: list[_Covered] = []
     for host, container in replaced_containers(session, plan):
         found += _covered_in(plan, host, container)
@@ -64,7 +64,7 @@ def refuse_covered_files(session: Session, plan: Plan, named: Sequence[str]) -> 
         return
     lines = [str(covered) for covered in found]
     if all(covered.mount.source for covered in found):
-        deploy = rosterctl("deploy", *(["--yes"] if session.options.yes else []), *named)
+        deploy = rosterctl("deploy", *_options_of(session, request), *request.named)
         commands = [*_carrying_commands(session, plan.definitions.project, found), _line(deploy)]
         lines.append("These commands stop the app, carry the files over, and leave a copy in your home folder:")
         lines.append("  " + " \\\n  && ".join(commands))
@@ -73,6 +73,22 @@ def refuse_covered_files(session: Session, plan: Plan, named: Sequence[str]) -> 
         lines.append("Give each new volume a name, and deploy again for the commands that carry the files over.")
     lines.append(f"To delete the files instead, run {rosterctl('down', '--keep-names')}, and deploy again")
     raise Refused("\n".join(lines))
+
+
+def _options_of(session: Session, request: Request) -> Iterator[str]:
+    """Yield the options of the refused deploy. Its repetition has no old container to go back to."""
+    judging = session.options.judging
+    flags = {
+        "--yes": session.options.yes,
+        "--skip-init": not request.runs_migrations,
+        "--no-fallback": judging.no_fallback,
+    }
+    yield from filter(flags.get, flags)
+    for option, seconds in ("--wait", judging.given_wait_s), ("--watch", judging.watch_s):
+        if seconds is not None:
+            yield f"{option}={seconds}"
+    for option, values in ("--try", judging.paths), ("--closes", judging.closed), ("--skip-balancer", judging.skipped):
+        yield from (f"{option}={value}" for value in values)
 
 
 def _covered_in(plan: Plan, host: Host, container: Container) -> Iterator[_Covered]:

@@ -14,7 +14,7 @@ from rosterd_ctl.transfer.host_paths import closed_path_warnings
 def check_traps(session: Session, request: Request, plan: Plan) -> list[str]:
     """Return the warnings about ports and storage. Raises Refused, but not for a rollback or a restart."""
     if not request.is_rollback and not request.is_restart:
-        refuse_covered_files(session, plan, list(request.named))
+        refuse_covered_files(session, plan, request)
     return [
         *open_port_warnings(plan.definitions.project, plan.result),
         *lost_file_warnings(session, plan),

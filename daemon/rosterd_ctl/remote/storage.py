@@ -74,8 +74,11 @@ def give_source(engine: Engine, image: str, source: str, owner: User, mode: int)
 def give_unused(engine: Engine, window: str, base: str, path: str, owner: User, mode: int) -> None:
     """Create a folder below the existing `base`, or hand over an unused one."""
     found = read_entry(engine, window, path)
-    if found and not found.is_unused:
-        return
+    if not found or found.is_unused:
+        _put_folder(engine, window, base, path, owner, mode)
+
+
+def _put_folder(engine: Engine, window: str, base: str, path: str, owner: User, mode: int) -> None:
     entry, archive = tarfile.TarInfo(posixpath.relpath(path, base)), io.BytesIO()
     entry.type, entry.mode, entry.mtime = tarfile.DIRTYPE, mode, int(time.time())
     entry.uid, entry.gid = owner
@@ -85,7 +88,7 @@ def give_unused(engine: Engine, window: str, base: str, path: str, owner: User, 
 
 
 def give_volumes(engine: Engine, image: str, document: Document, created: Sequence[Container]) -> None:
-    """Give the project's unused volumes of these new containers to the users who write them.
+    """Give the project's empty volumes of these new containers to the users who write them.
 
     That cannot be done earlier: with each new container, Docker gives an empty volume the owner of the image's folder.
     """
@@ -94,16 +97,19 @@ def give_volumes(engine: Engine, image: str, document: Document, created: Sequen
         if not any(users.values()) or not _is_own_volume(engine, volume, document["name"]):
             continue
         found = read_source(engine, image, volume)
-        if not found or not found.is_unused:
+        if not found or not found.is_empty_folder:
             continue
         owners = {
             ids_of_user(engine, document["services"][name]["image"], user)
             for name, user in users.items()
             if user is not None
         }
+        if not found.is_unused and not any(found.is_closed_to(uid) for uid, _ in owners):
+            continue
         # On the host, only root can enter Docker's folder.
         mode = 0o777 if len({uid for uid, _ in owners}) > 1 else 0o755
-        give_source(engine, image, volume, max(owners), mode)
+        with engine.mounted(image, volume, _TARGET) as window:
+            _put_folder(engine, window, "/", _TARGET, max(owners), mode)
 
 
 def _writers_by_volume(document: Document, containers: Sequence[Container]) -> dict[str, set[str]]:
