@@ -50,7 +50,7 @@ def message_of(balancer: str, notices: Iterable[Notice]) -> Message:
     body = "\n\n".join("\n".join(_inert(line, MAX_LINE) for line in lines) for lines in paragraphs)
 
     first, *others = lasting or ended
-    title = _inert(f"Balancer {balancer}: {_summary(first)}{_and_others(others)}", MAX_TITLE)
+    title = _inert(f"Balancer {balancer}: {_summary(first)}{_and_others(first, others)}", MAX_TITLE)
     if not lasting:
         return Message(title, body, "success")
     return Message(title, body, "failure" if first.finding.severity == CRITICAL else "warning")
@@ -96,11 +96,13 @@ def _summary(notice: Notice) -> str:
     return f"{_heading(notice)} ({finding.subject})" if finding.subject else _heading(notice)
 
 
-def _and_others(others: Sequence[Notice]) -> str:
-    """Return the end of a title. It names a lost machine, which probably explains the rest."""
-    lost = [each for each in others if each.finding.is_lost_machine and each.ended_at is None]
-    cause = f", {lost[0].finding.headline}" if lost else ""
-    has_more = len(others) > (1 if lost else 0)
+def _and_others(first: Notice, others: Sequence[Notice]) -> str:
+    """Return the end of a title, with the likely cause: a lost machine, or a headline if the first problem has none."""
+    headed = [each.finding for each in others if each.finding.headline and each.ended_at is None]
+    causes = [each for each in headed if each.is_lost_machine or not first.finding.headline]
+    causes.sort(key=lambda each: not each.is_lost_machine)
+    cause = f", {causes[0].headline}" if causes else ""
+    has_more = len(others) > (1 if causes else 0)
     return f"{cause}, and more" if has_more else cause
 
 

@@ -14,6 +14,11 @@ def test_message_of_many_sites_is_short_and_names_each():
     assert message.level == "failure"
 
 
+def test_title_of_a_failed_change_names_the_full_disk():
+    failed, full = Finding("apply failed", "", 2, "", ""), Finding("disk full", "", 1, "", "", headline="no room")
+    assert message_of("lb1", [Notice(full, 0), Notice(failed, 0)]).title.endswith("apply failed, no room")
+
+
 @pytest.mark.parametrize("markup", ["@", "<", ">", "&#64;", "](", "\r", "\nBcc:", "\u202e", "\udcff"])
 def test_text_of_a_member_mentions_nobody_and_hides_nothing(markup):
     text = f"before{markup}channel"
