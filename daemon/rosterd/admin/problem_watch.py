@@ -13,7 +13,7 @@ from rosterd.api.overview import Overview
 from rosterd.api.problems.kinds import Problem, Severity
 from rosterd.api.problems.verdict import problems_of, shortened
 from rosterd.api.status import facts_to_judge, rows_to_judge
-from rosterd.system.event_loop import in_slices, pause
+from rosterd.system.event_loop import in_slices, pause, work_in_background
 
 log = structlog.get_logger(__name__)
 
@@ -42,6 +42,7 @@ class ProblemWatch:
 
     async def run(self, find: Callable[[], Awaitable[Sequence[Problem]]], is_ready: Callable[[], bool]) -> None:
         """Look at intervals, until cancelled. A look after each change would delay the next change."""
+        work_in_background()
         started_by = time.monotonic() + START_WITHIN_S
         while not is_ready() and time.monotonic() < started_by:
             await pause(MIN_PAUSE_S)

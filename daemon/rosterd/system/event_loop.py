@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import partial
 from selectors import BaseSelector
 from threading import Thread
@@ -91,6 +92,18 @@ SLICE_S = 0.005
 """Shorter slices would not speed up the control loop, and would delay the response."""
 
 
+BACKGROUND_REST_S = 0.025
+_REST_S = ContextVar("rest_s", default=0.0)
+
+
+def work_in_background() -> None:
+    """Let the current task rest after each of its slices.
+
+    A join takes many turns of the event loop, and would otherwise wait for a slice in each of them.
+    """
+    _REST_S.set(BACKGROUND_REST_S)
+
+
 async def in_slices(items: Iterable[T]) -> list[T]:
     """Collect a slow iterable, yielding to the event loop after each slice of time."""
     found: list[T] = []
@@ -98,7 +111,7 @@ async def in_slices(items: Iterable[T]) -> list[T]:
     for item in items:
         found.append(item)
         if time.monotonic() >= until:
-            await asyncio.sleep(0)
+            await asyncio.sleep(_REST_S.get())
             until = time.monotonic() + SLICE_S
     return found
 

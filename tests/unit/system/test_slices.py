@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections.abc import Iterator
 
-from rosterd.system.event_loop import SLICE_S, in_slices
+from rosterd.system.event_loop import SLICE_S, in_slices, work_in_background
 
 
 def slow(number: int) -> Iterator[int]:
@@ -27,3 +27,16 @@ async def test_other_work_runs_between_slices() -> None:
         turns += 1
     assert await working == list(range(20))
     assert turns >= 9
+
+
+async def test_background_work_leaves_most_turns_to_other_work() -> None:
+    async def work():
+        work_in_background()
+        return await in_slices(slow(20))
+
+    working, turns = asyncio.create_task(work()), 0
+    while not working.done():
+        await asyncio.sleep(0)
+        turns += 1
+    assert await working == list(range(20))
+    assert turns > 30, "without rests, each turn takes at least one item"
