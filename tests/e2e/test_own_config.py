@@ -104,6 +104,20 @@ def test_balancer_without_a_key_is_found_at_its_address_and_else_names_the_remed
     site.until_served()
 
 
+def test_agent_on_another_machine_keeps_its_udp_gossip_with_a_new_container(lab):
+    site, node = Site(lab), lab.add("node", {"web": build(EXAMPLE / "web")})
+    make_key, check, _ = START.splitlines()
+    key = site.run(f"{make_key}; cut -d= -f2- .env").strip()
+    site.edit(".env", r"\Z", f"COMPOSE_FILE=compose.yaml:host-network.yaml\nADDRESS={site.host.address}\n")
+    site.run(f"{check}; docker compose up -d balancer")
+    options = f"-bind={node.address} -retry-join={site.host.address} -retry-interval=1s -encrypt={key}"
+    node.run(f"docker run -d --network host web serf agent -node=far -tag role=web {options}")
+    site.until_served(1)
+    site.run("docker compose up -d --force-recreate balancer")
+    site.until_served(1)
+    until(lambda: "Ack from 'far'" in site.run(f"docker exec {BALANCER} serf query ping"), "a response over UDP")
+
+
 @pytest.mark.release
 def test_own_image_logs_json_and_starts_haproxy_once(lab, tmp_path):
     recipe = shutil.copytree(EXAMPLE.with_name("own-image"), tmp_path / "own-image")

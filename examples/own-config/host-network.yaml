@@ -1,0 +1,12 @@
+# For agents on other machines. A published UDP port would lose their gossip after the container is replaced.
+services:
+  balancer:
+    network_mode: host
+    ports: !reset []
+    environment:
+      NODE_ADDRESS: ${ADDRESS:?set it to this host's address on the network of the agents}
+    # In the host's network, ports below 1024 need a capability.
+    entrypoint: >-
+      /usr/local/libexec/setpriv --no-new-privs --inh-caps=+net_bind_service --ambient-caps=+net_bind_service
+      /opt/venv/bin/python -m rosterd_node.container
+    command: haproxy/supervisord.conf
