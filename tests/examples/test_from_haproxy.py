@@ -42,6 +42,7 @@ class Balancer:
         file, settings = self.directory / "haproxy.cfg.j2", self.directory / "rosterd.toml"
         file.write_text(template, encoding="utf-8")
         shipped = (TREE / "haproxy" / "rosterd.toml").read_text(encoding="utf-8").partition("[[services]]")[0]
+        shipped = shipped.replace("127.0.0.1:9780", "127.0.0.1:1")  # `check` would ask any daemon of this machine
         settings.write_text(shipped.replace("/etc/rosterd/haproxy.cfg.j2", str(file)) + self.services, encoding="utf-8")
         return CliRunner().invoke(app, ["check", "--settings", str(settings)]).output
 
