@@ -62,10 +62,12 @@ OPENING: Final = """\
 
 <!-- Made by `python -m tools.generated_docs` from daemon/rosterd/{settings,services}: edit the descriptions there. -->
 
-This page lists every key of `rosterd/rosterd.toml`. [The guide](../guide/settings.md) shows how to change that file.
+This page lists every key of the daemon's settings file, `/etc/rosterd/rosterd.toml`. rosterd applies an edit when you
+save the file. If the edit has a mistake, rosterd keeps its last good settings, and `rosterd status` names the mistake.
+To try an edit first, make it in a copy, and run `rosterd --settings COPY check`.
 
 - The column "default" has the value that applies if no file sets the key. rosterd comes with *shipped settings*, which
-  set some keys to other values. On a Docker host, your file overrides the shipped settings.
+  set [some keys](../../haproxy/rosterd.toml) to other values.
 - A key that ends in `_s` is a duration in seconds; fractions are fine. One that ends in `_per_s` is a number a second.
 - A key marked "restart" keeps its old value until the daemon is restarted, and the log event
   `settings.restart_needed` names it. All other keys apply at once.
@@ -75,13 +77,34 @@ This page lists every key of `rosterd/rosterd.toml`. [The guide](../guide/settin
 
 ## Files and variables
 
-You need these only if you start the daemon yourself. Each source overrides those before it:
+Each source overrides those before it:
 
 1. The file that `--settings` or `ROSTERD_SETTINGS` names, or else `/etc/rosterd/rosterd.toml`.
 2. The files that `ROSTERD_OVERRIDES` names, separated by colons, if they exist. A list such as `[[services]]` replaces
    the whole earlier list. If these files are not valid at the start, the daemon uses its last good copy of them.
 3. Environment variables, which are read only at the start. Write a list with commas or as JSON, as in
    `ROSTERD_SERF__SEEDS=10.0.0.1,web.example.org:7946`. A variable that names no section is refused.
+
+In the balancer's image, the first file has the shipped settings. Mount a folder with your own files, and name your
+settings in `ROSTERD_OVERRIDES`, as [this example](../../examples/own-config/README.md) does. Run the commands inside
+the container, as in `docker compose exec balancer rosterd status`.
+
+## With rosterctl
+
+This page, [Templates](templates.md) and [Traffic](traffic.md) name the daemon's commands, files and tags. If you deploy
+a Compose project, work in the project's folder instead, as [the guide](../guide/settings.md) shows:
+
+| for | use |
+|---|---|
+| the command `rosterd status` | `rosterctl status`; likewise `check`, `render`, `plan`, `drain` and most others |
+| the settings file | `rosterd/rosterd.toml`, which overrides the shipped settings |
+| the template | `rosterd/haproxy.cfg.j2`, with `template_file = "/etc/rosterd/local/haproxy.cfg.j2"` under `[proxy]` |
+| the file `/etc/rosterd/ca.pem` | `rosterd/ca.pem`, which settings and template call `/etc/rosterd/local/ca.pem` |
+| saving a file | `rosterctl setup`, which sends the folder to the balancers |
+| trying an edit | `rosterctl setup --dry-run` |
+| the tag `weight=10` | the label `rosterd.weight=10` |
+| the key `sticky = "cookie"` | its [label](labels.md), `rosterd.sticky=cookie`; for `check.path`, `rosterd.check` |
+| a service's key that has no label | a [`[[declared]]` block](../guide/settings.md#settings-for-one-site) |
 """
 
 

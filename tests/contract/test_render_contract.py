@@ -65,7 +65,7 @@ def test_haproxy_accepts_each_recipe_of_the_template_guide(chapter: str, tmp_pat
     proxy.hosts_file.touch()
     services = (ServiceSettings(name="nodes"), ServiceSettings(name="postgres", mode="tcp", bind=":5432"))
     (tmp_path / "blocked.lst").write_text("192.0.2.1\n", encoding="utf-8")
-    recipe = recipes()[chapter].replace("/etc/rosterd/local", str(tmp_path))
+    recipe = recipes()[chapter].replace("/etc/rosterd", str(tmp_path))
     text = render(compile_template(recipe, chapter), "s", proxy, services, ())
     (tmp_path / "haproxy.cfg").write_text(text, encoding="utf-8")
     command = [BINARY, "-c", "-f", str(tmp_path / "haproxy.cfg")]

@@ -531,8 +531,8 @@ class TlsSettings(Section):
     )
     client_ca_file: PathWord | None = Field(
         None,
-        description="A PEM file of authorities. If set, each client needs a certificate of one of them. HAProxy reads "
-        "the file at each reload",
+        description="A PEM file of authorities. If set, each client needs a certificate of one of them. "
+        "With `reload.watch_files`, a change of the file reloads HAProxy",
     )
     acme_challenge: HostPort | None = Field(
         None,
