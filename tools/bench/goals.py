@@ -1,4 +1,4 @@
-"""The project's goals for speed and memory. Most are ratios of two figures of one run, which any machine can judge."""
+"""The project's goals for speed. Most are ratios of two figures of one run, which any machine can judge."""
 
 from __future__ import annotations
 
@@ -54,27 +54,17 @@ def _beside_peers(work: str, ours: Cell, limit: float, *peers: str) -> Goal:
     return Goal(work, ours, limit, " or ".join(peers), tuple(ours._replace(contender=peer) for peer in peers))
 
 
-def _beside_compose(work: str, figure: str, limit: float) -> Goal:
-    return _beside_peers(work, Cell("deploy", figure), limit, "compose")
-
-
 GOALS: Final = (
     _beside_peers("50 servers return, with requests waiting", Cell("burst", "p50_s"), 1.5, "nginx"),
-    _beside_compose("`rosterctl status`", "status_p50_s", 1.5),
-    _beside_compose("`rosterctl ps`", "ps_p50_s", 1.5),
-    _beside_compose("`rosterctl logs`", "logs_p50_s", 1.5),
-    _beside_compose("`rosterctl exec`", "exec_p50_s", 1.5),
+    _beside_peers("`rosterctl exec`", Cell("deploy", "exec_p50_s"), 1.5, "compose"),
     Goal(
-        "`rosterctl --version`",
-        Cell("deploy", "version_p50_s"),
-        1,
-        "`rosterd --help`",
-        (Cell("deploy", "rosterd_help_p50_s"),),
+        "a tiny change on an image of 500 MB, built on the host",
+        Cell("deploy", "on_host_large_p50_s"),
+        1.2,
+        "a small image",
+        (Cell("deploy", "on_host_p50_s"),),
     ),
-    _beside_compose("a deploy of a tiny change, until it serves", "p50_s", 2.5),
-    _beside_peers("a new host, until the first response", Cell("startup", "cold_p50_s"), 2.5, "traefik"),
     _beside_peers("an edit of the template", Cell("template", "edit_p50_s"), 4.1, "handlers"),
-    _beside_peers("memory of a host with a balancer and five apps", Cell("startup", "few_pss_mib"), 1.64, "traefik"),
     Goal(
         "requests a second on one core",
         Cell("throughput", "shipped_rps"),

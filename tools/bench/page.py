@@ -9,7 +9,6 @@ import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from tools.bench.goals import goal_rows
 from tools.bench.machine import ABOUT
 from tools.bench.report import Cell, Report, shown
 
@@ -33,7 +32,7 @@ COMPARISONS: Final = (
         "A time runs from the command to the first response, and includes the start of the application. The memory is "
         "that of all containers except the applications.",
         (
-            ("the README's quick start: `rosterctl setup`, and the first deploy", "startup", "quick_start_p50_s"),
+            ("the quick start with Compose: `rosterctl setup`, and the first deploy", "startup", "quick_start_p50_s"),
             ("start the balancer and one app, by the script `rosterd-host`", "startup", "cold_p50_s"),
             ("start one more app", "startup", "app_p50_s"),
             ("memory with 5 apps", "startup", "few_pss_mib"),
@@ -45,14 +44,18 @@ COMPARISONS: Final = (
     ),
     Comparison(
         "Commands over ssh",
-        "A release is timed until the new version serves, and Compose until it returns.",
+        "A release is timed until the new version serves, and Compose until it returns. Compose always builds on the "
+        "host.",
         (
             ("release a build with a tiny change", "deploy", "p50_s"),
             ("the same with an image of 500 MB", "deploy", "large_p50_s"),
+            ("a tiny change, built on the host", "deploy", "on_host_p50_s"),
+            ("the same with an image of 500 MB", "deploy", "on_host_large_p50_s"),
             ("`status` (Compose: `ps`)", "deploy", "status_p50_s"),
             ("`ps`", "deploy", "ps_p50_s"),
             ("`logs`", "deploy", "logs_p50_s"),
             ("`exec`", "deploy", "exec_p50_s"),
+            ("`--version`", "deploy", "version_p50_s"),
         ),
     ),
     Comparison(
@@ -147,7 +150,6 @@ _PROXIES: Final = {
 }
 _LOADS: Final = {"throughput": "requests", "tls_requests": "requests over TLS", "tls_handshakes": "TLS handshakes"}
 _THROUGHPUT: Final = "The rates are per second, and higher is better. In brackets is the proxy's CPU time for each."
-_GOALS: Final = "These are the project's own goals, which `make bench` judges on any machine."
 
 
 def published() -> Report:
@@ -173,7 +175,6 @@ def markdown(report: Report) -> str:
     )
     parts = [(title, introduction, _comparison(report, rows)) for title, introduction, rows in COMPARISONS]
     parts.append(("Throughput on one core", _THROUGHPUT, _throughput(report)))
-    parts.append(("Goals", _GOALS, _table(["", "rosterd", "beside it", "ratio", "goal", ""], goal_rows(report))))
     lines = ["", run, ""]
     for title, introduction, table in parts:
         if table:

@@ -1,8 +1,9 @@
 """deploy: a tiny changed build is released over ssh, by `rosterctl deploy` and by `docker compose up -d --build`.
 
 rosterctl's time ends with the new version's first response, and Compose's when it returns. The watch comes after that
-response, so it is cut short. `large_` is the same on an image of 500 MB, which the host has already, and `unchanged_`
-is a deploy with nothing to do. The other figures are the times of commands. Compose's `ps` also stands for `status`.
+response, so it is cut short. `large_` is the same on an image of 500 MB, which the host has already. With `on_host_`,
+rosterctl builds on the host, as Compose always does here. `unchanged_` is a deploy with nothing to do. The other
+figures are the times of commands. Compose's `ps` also stands for `status`.
 """
 
 from __future__ import annotations
@@ -44,6 +45,7 @@ _PROJECT = {
     "services": {"app": {"build": ".", "labels": ["rosterd.hosts=shop"], "restart": "unless-stopped"}},
 }
 _DEPLOY = "rosterctl deploy --watch 1"
+_DEPLOY_ON_HOST = f"DOCKER_HOST=ssh://web1 {_DEPLOY}"
 _COMPOSE = "docker -H ssh://web1 compose"
 _DAILY = {"ps_": "ps", "logs_": "logs", "exec_": f"exec app {_PYTHON} -V"}
 """The commands that both have, by the prefix of their figures."""
@@ -111,11 +113,11 @@ def _team(bench: Bench) -> Iterator[_Team]:
         yield team
 
 
-def _until_served(team: _Team, version: int, base: str = _BASE) -> float:
+def _until_served(team: _Team, version: int, base: str = _BASE, command: str = _DEPLOY) -> float:
     team.edit(version, base)
     with ThreadPoolExecutor(1) as thread:
         begin = time.monotonic()
-        deploy = thread.submit(team.laptop.run, _DEPLOY)
+        deploy = thread.submit(team.laptop.run, command)
         until(lambda: team.is_served(version) or deploy.done(), f"version {version}", _WITHIN_S, _POLL_S)
         took_s = time.monotonic() - begin
         output = deploy.result()
@@ -132,6 +134,15 @@ def _large_versions(bench: Bench) -> range:
     return range(100, 100 + bench.of(2, 1))
 
 
+def _built_on_host(team: _Team, trials: int) -> Figures:
+    """Time releases of the small and the large image in turns, so that a slow minute of the machine meets both."""
+    small, large = [], []
+    for trial in range(trials):
+        small.append(_until_served(team, 200 + trial, _BASE, _DEPLOY_ON_HOST))
+        large.append(_until_served(team, 300 + trial, _LARGE_BASE, _DEPLOY_ON_HOST))
+    return spread(small, 0.5, prefix="on_host_") | spread(large, 0.5, prefix="on_host_large_")
+
+
 def _of_rosterctl(bench: Bench) -> Results:
     daily = {prefix: f"rosterctl {words}" for prefix, words in {"status_": "status", **_DAILY}.items()}
     with _team(bench) as team:
@@ -141,7 +152,9 @@ def _of_rosterctl(bench: Bench) -> Results:
         figures |= team.medians_of(daily, bench.of(5, 1))
         figures |= team.medians_of({"version_": "rosterctl --version", "rosterd_help_": "rosterd --help"}, 9)
         took = [_until_served(team, version, _LARGE_BASE) for version in _large_versions(bench)]
-    return {"deploy": figures | spread(took, 0.5, prefix="large_")}
+        figures |= spread(took, 0.5, prefix="large_")
+        figures |= _built_on_host(team, bench.of(3, 1))
+    return {"deploy": figures}
 
 
 def _of_compose(bench: Bench) -> Results:
@@ -162,5 +175,5 @@ def _of_compose(bench: Bench) -> Results:
 
 
 SCENARIO = Scenario(
-    words=("deploy",), results=("deploy",), runs={"rosterd": _of_rosterctl, "compose": _of_compose}, limit_s=360
+    words=("deploy",), results=("deploy",), runs={"rosterd": _of_rosterctl, "compose": _of_compose}, limit_s=480
 )
