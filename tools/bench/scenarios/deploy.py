@@ -134,13 +134,10 @@ def _large_versions(bench: Bench) -> range:
     return range(100, 100 + bench.of(2, 1))
 
 
-def _built_on_host(team: _Team, trials: int) -> Figures:
-    """Time releases of the small and the large image in turns, so that a slow minute of the machine meets both."""
-    small, large = [], []
-    for trial in range(trials):
-        small.append(_until_served(team, 200 + trial, _BASE, _DEPLOY_ON_HOST))
-        large.append(_until_served(team, 300 + trial, _LARGE_BASE, _DEPLOY_ON_HOST))
-    return spread(small, 0.5, prefix="on_host_") | spread(large, 0.5, prefix="on_host_large_")
+def _built_on_host(team: _Team, base: str, first_version: int, trials: int) -> list[float]:
+    """Return the times of releases that replace a container of the same base, since a deploy reads the old one too."""
+    _until_served(team, first_version, base, _DEPLOY_ON_HOST)
+    return [_until_served(team, first_version + 1 + trial, base, _DEPLOY_ON_HOST) for trial in range(trials)]
 
 
 def _of_rosterctl(bench: Bench) -> Results:
@@ -153,7 +150,8 @@ def _of_rosterctl(bench: Bench) -> Results:
         figures |= team.medians_of({"version_": "rosterctl --version", "rosterd_help_": "rosterd --help"}, 9)
         took = [_until_served(team, version, _LARGE_BASE) for version in _large_versions(bench)]
         figures |= spread(took, 0.5, prefix="large_")
-        figures |= _built_on_host(team, bench.of(3, 1))
+        figures |= spread(_built_on_host(team, _BASE, 200, bench.of(3, 1)), 0.5, prefix="on_host_")
+        figures |= spread(_built_on_host(team, _LARGE_BASE, 300, bench.of(3, 1)), 0.5, prefix="on_host_large_")
     return {"deploy": figures}
 
 
