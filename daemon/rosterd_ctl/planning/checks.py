@@ -14,8 +14,9 @@ from rosterd_ctl.hints import docker_on, rosterctl
 from rosterd_ctl.planning import reachability, snapshot_checks
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.questions import lost_protections
+from rosterd_ctl.project.graphs import inverted
 from rosterd_ctl.project.kinds import has_route
-from rosterd_ctl.project.model import Document, Kind, Mount, Port, Project, Service, Storage
+from rosterd_ctl.project.model import Document, Kind, Mount, Port, Project, Service, Storage, project_index
 from rosterd_ctl.remote.running import PROJECT, Container, HostState
 from rosterd_node.registrar import admission, findings
 from rosterd_node.registrar.labels import PREFIX
@@ -169,8 +170,9 @@ def _moved_mounts(definitions: Definitions, service: Service, host: HostState) -
 def _broken_attachments(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
     """Yield the uses of another container, as by `network_mode` or `links`, that a release would break."""
     linked = {each.partition(":")[0] for each in service.definition.get("links", ())}
-    for other in definitions.project.services.values():
-        if other.name in service.attached_to | linked and host not in definitions.placement.hosts[other.name]:
+    project, used = definitions.project, service.attached_to | linked
+    for other in project.services_named([*used, *project.attachers_of(service)]):
+        if other.name in used and host not in definitions.placement.hosts[other.name]:
             yield f"it uses the container of {other.name}, on another host: give both the same x-rosterd.hosts"
         if service.name in other.attached_to and host.running(other.name):
             stop = docker_on(host.url, "stop", *(container.name for container in host.running(other.name)))
@@ -181,7 +183,8 @@ def _taken_names_and_ports(service: Service, host: HostState) -> Iterator[str]:
     """Yield the container name, the ports and the routes that something else on the host has."""
     if host.has_balancer and any(port.collides_with(own) for port in service.fixed_ports for own in _BALANCER_PORTS):
         yield f"the balancer on {host.name} has the ports 80 and 443: remove `ports`, since a site needs none"
-    siblings = [each for each in host.containers if each.service != service.name]
+    holders = host.holders_of(service.definition.get("container_name", ""), service.fixed_ports)
+    siblings = sorted((each for each in holders if each.service != service.name), key=host.containers.index)
     for other in (*host.neighbours, *siblings):
         if other.name == service.definition.get("container_name"):
             yield (
@@ -201,13 +204,18 @@ def _taken_names_and_ports(service: Service, host: HostState) -> Iterator[str]:
 def shared_routes(project: Project, service: Service) -> Iterator[tuple[Service, str]]:
     """Yield the other services with a route of this one, as when they inherit its labels through a YAML anchor."""
     routes = _enabled_routes(service.labels)
-    others = [other for other in project.services.values() if other.name != service.name]
-    sharers = [other for other in others if routes & _enabled_routes(other.labels)]
+    with_route = {name for route in routes for name in _services_by_route(project).get(route, ())}
+    sharers = project.services_named(with_route - {service.name})
     names = ", ".join(sharer.name for sharer in sharers)
     remedy = f"give each service that is not the site `labels: []`, or the label {PREFIX}enable=false"
     for sharer in sharers:
         route = min(routes & _enabled_routes(sharer.labels))
         yield sharer, f"it shares the route {route} with {names}: {remedy}"
+
+
+@project_index
+def _services_by_route(project: Project) -> dict[str, list[str]]:
+    return inverted({name: _enabled_routes(service.labels) for name, service in project.services.items()})
 
 
 def _already_share_route(definitions: Definitions, one: Service, other: Service) -> bool:

@@ -7,14 +7,16 @@ import json
 import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
+from functools import cached_property
 
 from rosterd_ctl.planning.placement import Placement, mounts_on, owned_path
+from rosterd_ctl.planning.source_index import SourceIndex
 from rosterd_ctl.project.model import EXTENSION, Document, Kind, Mount, Project, Service, Storage
 from rosterd_ctl.project.normalize import normalized
 from rosterd_ctl.remote.running import DETAILS, DIGEST, IMAGE, PEERS, RELEASE, Container, HostState, project_folder
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Definitions:
     """A project as it is placed on the hosts."""
 
@@ -27,15 +29,34 @@ class Definitions:
         """Return a service's mounts on one host, as volumes and absolute paths."""
         return mounts_on(self.project.name, service, host, self.placement.layout)
 
+    @cached_property
+    def source_indexes(self) -> dict[str, SourceIndex]:
+        """What the services mount, or will mount, by the name of the host."""
+        used_hosts = {host.name: host for hosts in self.placement.hosts.values() for host in hosts}
+        return {name: self._source_index(host) for name, host in used_hosts.items()}
+
+    def _source_index(self, host: HostState) -> SourceIndex:
+        index = SourceIndex()
+        for service in self.project.services_named(self._services_by_host[host.name]):
+            for mount in self.mounts(service, host):
+                index.add(service.name, mount.source)
+        for container in host.containers:
+            for mount in container.mounts.values():
+                index.add(container.service, mount.source)
+        return index
+
     def borrowed(self, service: Service, host: HostState) -> set[str]:
         """Return the volumes of a service's image in whose place `volumes_from` brings others."""
-        return self._lent_to(service, host).intersection(service.options.get("image_volumes", ()))
+        image_volumes = service.options.get("image_volumes")
+        return self._lent_to(service, host).intersection(image_volumes) if image_volumes else set()
 
     def _lent_to(self, service: Service, host: HostState) -> set[str]:
         targets: set[str] = set()
-        for entry in service.definition.get("volumes_from", ()):
+        entries = list(service.definition.get("volumes_from", ()))
+        for entry in entries:
             if lender := self.project.services.get(entry.partition(":")[0]):
-                targets |= {mount.target for mount in lender.mounts} | self._lent_to(lender, host)
+                targets.update(mount.target for mount in lender.mounts)
+                entries += [further for further in lender.definition.get("volumes_from", ()) if further not in entries]
             else:
                 targets.update(target for container in lenders(entry, host) for target in container.mounts)
         return targets
@@ -48,28 +69,42 @@ class Definitions:
 
     def remote_needs(self, service: Service, host: HostState) -> list[Service]:
         """Return the services that this one connects to, and that do not run on its host."""
-        others = (each for name, each in self.project.services.items() if host not in self.placement.hosts[name])
-        return [each for each in others if service.connects_to(each.name)]
+        needed = self.project.services_named(service.connections)
+        return [other for other in needed if host not in self.placement.hosts[other.name]]
 
-    def remote_peers(self, service: Service, host: HostState) -> list[Service]:
+    def remote_peers(self, service: Service, host: HostState, among: set[str]) -> list[Service]:
         """Return the services of other hosts that this one could connect to, if they ran on its own."""
-        peers = []
-        for name, other in sorted(self.project.services.items()):
-            hosts = self.placement.hosts[name]
-            if hosts and host not in hosts and other.kind is not Kind.MIGRATION and other.networks & service.networks:
+        remote = among - self._services_by_host.get(host.name, set())
+        networks, peers = service.networks, []
+        for name in sorted(self.project.services.keys() & remote):
+            other = self.project.services[name]
+            if self.placement.hosts[name] and other.kind is not Kind.MIGRATION and other.networks & networks:
                 peers.append(other)
         return peers
+
+    @cached_property
+    def _services_by_host(self) -> dict[str, set[str]]:
+        services: dict[str, set[str]] = {}
+        for name, hosts in self.placement.hosts.items():
+            for host in hosts:
+                services.setdefault(host.name, set()).add(name)
+        return services
 
     def further_names(self, service: Service, host: HostState) -> dict[str, str]:
         """Return the address of each published peer to which the file shows no connection."""
         own = {re.split(r"[=:]", entry)[0] for entry in service.definition.get("extra_hosts", ())}
-        names = {}
-        for other in self.remote_peers(service, host):
-            address = self.placement.hosts[other.name][0].address
-            is_named = other.name in own or service.connects_to(other.name)
-            if other.publishes_at(address) and not other.renumbers_ports and not is_named:
-                names[other.name] = address
-        return names
+        peers = self.remote_peers(service, host, self._published - own - service.connections)
+        return {peer.name: self.placement.hosts[peer.name][0].address for peer in peers}
+
+    @cached_property
+    def _published(self) -> set[str]:
+        """The services that other hosts can reach at a port's own number."""
+        published = set()
+        for name, service in self.project.services.items():
+            hosts = self.placement.hosts[name]
+            if hosts and service.publishes_at(hosts[0].address) and not service.renumbers_ports:
+                published.add(name)
+        return published
 
     def matches(self, labels: Mapping[str, str], service: Service, host: HostState) -> bool:
         """Return whether a container with these labels has the present definition.

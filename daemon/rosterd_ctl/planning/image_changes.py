@@ -38,13 +38,14 @@ class ImageChange:
 
 def image_changes(services: Sequence[Service], hosts: Sequence[HostState], history: History) -> list[ImageChange]:
     """Return a change for each image that these services have last run, and will no longer run."""
+    dates = {fingerprint: date for host in hosts for fingerprint, date in host.image_dates.items() if date}
     changes = []
     for service in services:
         released = (release.services.get(service.name) for release in history.releases)
         known = {version.image.fingerprint: version.image for version in released if version}
-        for fingerprint, date in dict(_last_run(service.name, hosts, history)).items():
+        for fingerprint in _last_run(service.name, hosts, history):
             if fingerprint != service.image.fingerprint:
-                before = replace(known.get(fingerprint, Image("", fingerprint)), date=date)
+                before = replace(known.get(fingerprint, Image("", fingerprint)), date=dates.get(fingerprint, ""))
                 changes.append(ImageChange(service.name, before, service.image))
     return changes
 
@@ -67,13 +68,11 @@ def _title(image: Image) -> str:
     return f"{title} ({image.date[:10]})" if image.date else title
 
 
-def _last_run(service: str, hosts: Sequence[HostState], history: History) -> Iterator[tuple[str, str]]:
-    """Yield the fingerprint and the date of each image of a service, also if its containers are gone."""
-    dates = {fingerprint: date for host in hosts for fingerprint, date in host.image_dates.items() if date}
+def _last_run(service: str, hosts: Sequence[HostState], history: History) -> list[str]:
+    """Return the fingerprint of each image of a service, also if its containers are gone."""
     in_use = [host.fingerprints.get(container.image_id) for host in hosts for container in host.present(service)]
     if not any(in_use):
         in_use = [host.data_images.get(service) for host in hosts]
     if not any(in_use) and service in history.services:
         in_use = [history.services[service].image.fingerprint]
-    for fingerprint in filter(None, in_use):
-        yield fingerprint, dates.get(fingerprint, "")
+    return list(dict.fromkeys(filter(None, in_use)))

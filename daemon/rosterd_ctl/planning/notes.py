@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 
 from rosterd_ctl.planning import checks, reachability, snapshot_checks
 from rosterd_ctl.planning.definitions import Definitions, kept_proxy, lenders
@@ -16,7 +15,7 @@ from rosterd_ctl.state.history import History
 
 def service_notes(definitions: Definitions, created: Sequence[Service], history: History) -> Iterator[str]:
     """Yield the notes on all services. `created` are those that get new containers."""
-    started = [service.name for service in created]
+    started = {service.name for service in created}
     for service in definitions.project.services.values():
         is_created = service.name in started
         if is_created:
@@ -56,7 +55,7 @@ def unused_host_notes(definitions: Definitions, listed: Sequence[HostState]) -> 
             yield f"no service runs on {host.name}, since {reason}"
 
 
-def _created_service_notes(definitions: Definitions, service: Service, started: Sequence[str]) -> Iterator[str]:
+def _created_service_notes(definitions: Definitions, service: Service, started: set[str]) -> Iterator[str]:
     yield from checks.label_warnings(definitions.project.name, service)
     yield from (problem for _, problem in checks.shared_routes(definitions.project, service))
     if service.unset_variables:
@@ -86,12 +85,10 @@ def _could_take_snapshot(definitions: Definitions, site: Service) -> bool:
         return False
     if definitions.project.services_of_kind(Kind.DATA) or site.writes_only_configuration:
         return False
-    with_key = site.with_options({"snapshot": True})
-    project = replace(definitions.project, services=definitions.project.services | {site.name: with_key})
-    for host in definitions.placement.hosts[site.name]:
-        if any(snapshot_checks.obstacles(replace(definitions, project=project), with_key, host)):
-            return False
-    return any(mount.holds_data for mount in site.mounts)
+    if not any(mount.holds_data for mount in site.mounts):
+        return False
+    hosts = definitions.placement.hosts[site.name]
+    return not any(cause for host in hosts for cause in snapshot_checks.hindrances(definitions, site, host))
 
 
 def _untouched_service_notes(definitions: Definitions, service: Service) -> Iterator[str]:

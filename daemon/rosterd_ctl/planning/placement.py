@@ -8,11 +8,11 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import combinations
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import docker_on, rosterctl
 from rosterd_ctl.project import units
+from rosterd_ctl.project.graphs import inverted
 from rosterd_ctl.project.model import APP, Kind, Mount, Project, Service, Storage
 from rosterd_ctl.project.ownership import ownership_of
 from rosterd_ctl.remote.running import HostState, project_folder
@@ -157,18 +157,23 @@ def _refuse_move(service: Service, names: set[str], allowed: Sequence[HostState]
 
 def _refuse_split_data(project: Project, placed: Mapping[str, Sequence[HostState]]) -> None:
     """Raise Refused if two services share data and would run apart, unless the file places both."""
+    stores = {}
+    for name, service in project.services.items():
+        stores[name] = {mount.source for mount in project.data_of(service) if mount.source}
+    split = {}
+    for store, users in inverted(stores).items():
+        is_split = any(placed[user] != placed[users[0]] for user in users)
+        if is_split:
+            split[store] = users
 
-    def stores(service: Service) -> set[str]:
-        return {mount.source for mount in project.data_of(service) if mount.source}
-
-    for one, other in combinations(project.services.values(), 2):
-        shared = stores(one) & stores(other)
-        is_chosen = one.hosts and other.hosts
-        if shared and not is_chosen and placed[one.name] != placed[other.name]:
-            raise Refused(
-                f"{one.name} and {other.name} share {min(shared)}, but would run on different hosts: "
-                "give both the same x-rosterd.hosts"
-            )
+    for name, one in project.services.items():
+        for other in project.services_named(user for store in stores[name] for user in split.get(store, ())):
+            is_chosen = one.hosts and other.hosts
+            if not is_chosen and placed[name] != placed[other.name]:
+                raise Refused(
+                    f"{name} and {other.name} share {min(stores[name] & stores[other.name])}, but would run on "
+                    "different hosts: give both the same x-rosterd.hosts"
+                )
 
 
 # --- sources -----------------------------------------------------------------------------------------------------

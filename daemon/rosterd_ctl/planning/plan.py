@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
+from functools import cached_property
 from graphlib import TopologicalSorter
 
 from rosterd_ctl.errors import Refused
@@ -28,6 +29,7 @@ from rosterd_ctl.planning.moves import Move
 from rosterd_ctl.planning.placement import place
 from rosterd_ctl.planning.rollback import changed_migrations
 from rosterd_ctl.project import guesses, units
+from rosterd_ctl.project.graphs import dependencies_first, inverted, reachable
 from rosterd_ctl.project.model import APP, Document, External, Kind, Project, Service, Storage
 from rosterd_ctl.remote.running import CONFIG_HASH, Container, HostState
 from rosterd_ctl.remote.serving import Serving
@@ -240,7 +242,8 @@ class Planner:
         created, stepped = _created_by(all_steps), {step.service.name for step in all_steps}
         names = self._shared_names(created, removed)
         self._refuse_obstacles(all_steps, names.refusals)
-        untouched = [service for service in self._services.values() if service not in created]
+        started = {service.name for service in created}
+        untouched = [service for name, service in self._services.items() if name not in started]
         outdated = [service for service in untouched if not self._is_current(service)]
         behind = ({service.name for service in outdated} - stepped) | self._left_on_old_image(created)
         changes = image_changes(created, self._hosts, self._history)
@@ -259,7 +262,7 @@ class Planner:
             notes=list(dict.fromkeys([*urgent_notes, *self._notes(created), *advice.notes, *names.notes])),
             questions=list(dict.fromkeys([*advice.all_questions, *downgrades, *self._questions(created, removed)])),
             urgent_notes=urgent_notes,
-            returned_migrations=self._returned_migrations(),
+            returned_migrations=self._returned_migrations,
             warnings=[*self._request.warnings, *advice.warnings, *names.warnings],
             doubts=advice.doubts,
             half_release=advice.half_release,
@@ -279,9 +282,10 @@ class Planner:
                 services[service.name] = service.without_details()
         waiting = [service.name for service in outdated if not self._is_adopted_database(service)]
         requested = replace(self._project, services=services)
-        staying = {*waiting, *self._running_outside_file(removed)} - set(self._returned_migrations())
+        staying = {*waiting, *self._running_outside_file(removed)} - set(self._returned_migrations)
         return requested.with_services_of(self._released, staying)
 
+    @cached_property
     def _returned_migrations(self) -> list[str]:
         return changed_migrations(self._released, self._project) if self._request.is_rollback else []
 
@@ -374,9 +378,7 @@ class Planner:
 
         A service that another one depends on moves forward, to just before that one.
         """
-        due: list[Service] = []
-        for kind in Kind:
-            due += [service for service in self._project.services_of_kind(kind) if self._is_due(service)]
+        due = self._due
         prerequisites: list[Service] = []
         for service in due:
             prerequisites += self._prerequisites(service)
@@ -387,16 +389,20 @@ class Planner:
         steps: list[Step] = []
         visited: set[str] = set()
         for service in (*data, *migrations, *init_jobs, *due):
-            steps += self._steps_up_to(service, due, visited)
+            steps += self._steps_up_to(service, visited)
         return steps
+
+    @cached_property
+    def _due(self) -> list[Service]:
+        """The services for which the request calls for a step, by kind."""
+        return [service for kind in Kind for service in self._project.services_of_kind(kind) if self._is_due(service)]
 
     def _uses_data(self, service: Service) -> bool:
         """Return whether a service needs a data service. An app that counts as data starts after its database."""
-        return any(service.uses(other.name) for other in self._project.services_of_kind(Kind.DATA) if other != service)
+        used = self._project.services_named(service.used_names - {service.name})
+        return any(other.kind is Kind.DATA for other in used)
 
-    def _steps_up_to(
-        self, service: Service, due: Sequence[Service], visited: set[str], waiting: Collection[str] = ()
-    ) -> list[Step]:
+    def _steps_up_to(self, service: Service, visited: set[str], waiting: Collection[str] = ()) -> list[Step]:
         """Return the steps of a service's predecessors, and then its own. It skips the `visited`, and adds to them.
 
         `waiting` are the visited services whose steps come after these.
@@ -407,44 +413,61 @@ class Planner:
         apps = self._changed_apps(service)
         steps = []
         waiting = {*waiting, service.name}
-        behind = [worker for worker in self._missing_behind(service, due) if worker not in apps]
-        behind = [worker for worker in behind if self._all_needs(worker).isdisjoint(waiting)]
-        for predecessor in (*self._predecessors([*apps, service], due), *behind):
-            steps += self._steps_up_to(predecessor, due, visited, waiting)
+        behind = self._missing_behind(service, visited)
+        if behind:
+            blocked = reachable(self._dependents, waiting)
+            behind = [worker for worker in behind if worker.name not in blocked]
+        for predecessor in (*self._predecessors([*apps, service]), *behind):
+            steps += self._steps_up_to(predecessor, visited, waiting)
         # A missing app has a step of its own already if a predecessor depends on it.
         app_steps = tuple(self._step(app, site=service.name) for app in apps if app.name not in visited)
         visited.update(app.name for app in apps)
         return [*steps, replace(self._step(service), apps=app_steps)]
 
-    def _predecessors(self, unit: Sequence[Service], due: Sequence[Service]) -> Iterator[Service]:
-        """Yield what has to run first. That includes a proxy's upstreams, whose names it looks up at its start."""
-        for part in unit:
-            yield from (needed for needed in self._prerequisites(part) if needed not in unit)
-            for other in due:
-                if part.name in units.proxies_of(self._project, other) and not units.sites_of(self._project, other):
-                    yield other
+    @cached_property
+    def _dependents(self) -> dict[str, list[str]]:
+        return inverted({name: service.needs for name, service in self._services.items()})
 
-    def _missing_behind(self, site: Service, due: Sequence[Service]) -> Iterator[Service]:
-        """Yield the workers without which a site may fail its health check. Compose would start them together."""
+    def _predecessors(self, unit: Sequence[Service]) -> Iterator[Service]:
+        """Yield what has to run first. That includes a proxy's upstreams, whose names it looks up at its start."""
+        own = {part.name for part in unit}
+        for part in unit:
+            yield from (needed for needed in self._prerequisites(part) if needed.name not in own)
+            yield from (self._services[name] for name in self._due_upstreams.get(part.name, ()))
+
+    @cached_property
+    def _due_upstreams(self) -> dict[str, list[str]]:
+        """The due services behind each proxy, apart from apps."""
+        upstreams = [service for service in self._due if not units.sites_of(self._project, service)]
+        return inverted({service.name: units.proxies_of(self._project, service) for service in upstreams})
+
+    def _missing_behind(self, site: Service, visited: set[str]) -> list[Service]:
+        """Return the further workers without which a site may fail its health check. Compose starts them together."""
         if site.kind is not Kind.SITE:
-            return
-        for worker in due:
+            return []
+        names = self._missing_workers & site.used_names
+        if not self._is_running(site):  # otherwise it has done without those that it does not name
+            names |= self._missing_behind_any_site
+        workers = self._project.services_named(names - visited)
+        return [worker for worker in workers if guesses.may_be_behind(self._project, site, worker)]
+
+    @cached_property
+    def _missing_workers(self) -> set[str]:
+        """The due workers that do not run, apart from apps and jobs."""
+        missing = set()
+        for worker in self._due:
             is_plain_worker = worker.kind is Kind.WORKER and not units.sites_of(self._project, worker)
-            if not is_plain_worker or self._is_running(worker) or self._history.is_job(worker.name):
-                continue
-            has_done_without = self._is_running(site) and not site.uses(worker.name)
-            if not has_done_without and guesses.may_be_behind(self._project, site, worker):
-                yield worker
+            if is_plain_worker and not self._is_running(worker) and not self._history.is_job(worker.name):
+                missing.add(worker.name)
+        return missing
+
+    @cached_property
+    def _missing_behind_any_site(self) -> set[str]:
+        workers = self._project.services_named(self._missing_workers)
+        return {worker.name for worker in workers if guesses.may_be_behind_any_site(self._project, worker)}
 
     def _is_running(self, service: Service) -> bool:
         return any(host.running(service.name) for host in self._hosts)
-
-    def _all_needs(self, service: Service) -> set[str]:
-        """Return the services that one depends on, also by way of others."""
-        needs = set(service.needs)
-        for name in service.needs.keys() & self._services.keys():
-            needs |= self._all_needs(self._services[name])
-        return needs
 
     def _step(self, service: Service, site: str = "") -> Step:
         replicas = {host.name: self._replicas(service, host) for host in self._placed[service.name]}
@@ -459,10 +482,13 @@ class Planner:
         if service.kind is not Kind.WORKER or self._is_running(service):
             return False
         # Once the sites run, it may as well be meant for after the switch, as one that empties a cache is.
-        are_sites_up = not any(map(self._is_missing, self._project.services_of_kind(Kind.SITE)))
-        if are_sites_up and not guesses.is_named_as_job(service):
+        if self._are_sites_up and not guesses.is_named_as_job(service):
             return False
         return guesses.may_prepare_sites(self._project, service)
+
+    @cached_property
+    def _are_sites_up(self) -> bool:
+        return not any(map(self._is_missing, self._project.services_of_kind(Kind.SITE)))
 
     def _changed_apps(self, site: Service) -> list[Service]:
         """Return the outdated apps behind a site, in the order in which they start."""
@@ -473,11 +499,27 @@ class Planner:
     def _prerequisites(self, service: Service) -> Iterator[Service]:
         """Yield the migrations, the changed jobs and the missing services that a service depends on."""
         for needed in (self._services[name] for name in service.needs if name in self._services):
-            is_run = needed.kind is Kind.MIGRATION and self._request.runs_migrations
-            if is_run or self._is_pending(needed):
+            if self._is_run(needed):
                 yield needed
             else:
-                yield from filter(self._is_pending, self._prerequisites(needed))
+                yield from (self._services[name] for name in self._nearest_pending[needed.name])
+
+    def _is_run(self, service: Service) -> bool:
+        return service.kind is Kind.MIGRATION and self._request.runs_migrations
+
+    @cached_property
+    def _nearest_pending(self) -> dict[str, list[str]]:
+        """For each service: itself if it is pending, or else the first pending ones along its dependencies."""
+        nearest, settled = {}, {}
+        for name, service in self._services.items():
+            if self._is_pending(service):
+                nearest[name] = [name]
+            elif not self._is_run(service):  # such a migration waits for its dependencies in its own step
+                settled[name] = service.needs
+        for name in dependencies_first(settled):
+            found = (pending for needed in settled[name] for pending in nearest.get(needed, ()))
+            nearest[name] = list(dict.fromkeys(found))
+        return nearest
 
     def _is_pending(self, service: Service) -> bool:
         """Return whether a service has to start before those that depend on it: it is missing, or a changed job."""
@@ -491,7 +533,7 @@ class Planner:
     def _is_due(self, service: Service) -> bool:
         """Return whether the request calls for a step for this service."""
         named = self._request.named
-        if any(not named or {service.name, app.name} & set(named) for app in self._changed_apps(service)):
+        if any(not named or service.name in named or app.name in named for app in self._changed_apps(service)):
             return True
         if named and service.name not in named:
             return False
@@ -539,29 +581,30 @@ class Planner:
         for step in steps:
             obstacles += [f"{step.service.name}: {danger}" for danger in self._dangers_to_data(step)]
         created = _created_by(steps)
+        started = {service.name for service in created}
         for service in created:
-            obstacles += [f"{service.name}: {obstacle}" for obstacle in self._obstacles(service, created)]
+            obstacles += [f"{service.name}: {obstacle}" for obstacle in self._obstacles(service, started)]
         if not self._request.is_rollback and not self._request.is_restart:
             for service in self._project.services_of_kind(Kind.DATA):
-                if service.follows_list and service not in created:
+                if service.follows_list and service.name not in started:
                     obstacles += checks.unapplied_protections(service, self._hosts)
         if obstacles:
             raise Refused("\n".join(dict.fromkeys(obstacles)))
 
-    def _obstacles(self, service: Service, created: Sequence[Service]) -> Iterator[str]:
+    def _obstacles(self, service: Service, started: Collection[str]) -> Iterator[str]:
         """Yield what stands in the way of new containers for one service, in a deploy, a rollback or a restart."""
         is_new = not any(host.of(service.name) for host in self._hosts)
         if is_new:
-            yield from checks.renaming_obstacles(self._definitions, service, self._departing_containers())
+            yield from checks.renaming_obstacles(self._definitions, service, self._departing_containers)
         yield from checks.label_errors(self._project.name, service)
         if not self._request.is_rollback and not self._request.is_restart:
             replicas = sum(self._replicas(service, host) for host in self._hosts)
             yield from limits.obstacles(self._project.name, service, replicas, self._history.services.get(service.name))
         yield from self._lost_variables(service)
-        started = {other.name for other in created}
         for host in self._placed[service.name]:
             yield from checks.obstacles(self._definitions, service, host, started)
 
+    @cached_property
     def _departing_containers(self) -> list[tuple[HostState, Container]]:
         """Return the containers of the services that have left the file."""
         known = {*self._services, *self._request.inactive}
@@ -595,7 +638,7 @@ class Planner:
 
     def _left_reason(self, service: Service) -> str:
         """Return the plan's words for a service without a step."""
-        if service.name in self._returned_migrations():
+        if service.name in self._returned_migrations:
             return "gets that release's definition, and is not run"
         if service.name in self._new_data and self._is_current(service):
             return "is recorded as data, and keeps its container"
@@ -658,7 +701,7 @@ class Planner:
 
     def _questions(self, created: Sequence[Service], removed: Sequence[str]) -> Iterator[str]:
         """Yield what the user has to agree to."""
-        layout = self._history.layout
+        layout, started = self._history.layout, {service.name for service in created}
         for service in created:
             released = self._released.services.get(service.name)
             changes = list(questions.service_questions(self._project.name, service, self._hosts, released))
@@ -671,7 +714,7 @@ class Planner:
             yield from (f"{service.name}: {each}" for each in changes)
         for service in self._services.values():
             # The history takes the new host of a service that is down, also if this release does not start it.
-            if service in created or not any(host.of(service.name) for host in self._hosts):
+            if service.name in started or not any(host.of(service.name) for host in self._hosts):
                 yield from questions.abandoned_data(self._definitions, service, layout, self._request.moves)
         for name in removed:
             yield f"{name} is not part of this release, and is stopped; its volumes stay"

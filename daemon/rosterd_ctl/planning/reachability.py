@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.project import guesses, units
-from rosterd_ctl.project.model import Kind, Project, Service
+from rosterd_ctl.project.model import Kind, Project, Service, project_index
 from rosterd_ctl.remote.running import HostState
 
 
@@ -25,45 +25,53 @@ def obstacles(definitions: Definitions, service: Service, host: HostState, start
 
 def warnings(definitions: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
     """Yield the connections that would fail, although the file names none. An app may have them in its source."""
-    for other, problem in _unreachable(definitions, service, host, started):
-        if not _is_front_of(definitions.project, service, other):
+    for other in definitions.remote_peers(service, host, _likely_peers(definitions.project, service)):
+        problem = _problem(definitions, service, host, other, started)
+        if problem and not _is_front_of(definitions.project, service, other):
             yield problem
 
 
 def front_warnings(definitions: Definitions, started: Collection[str]) -> Iterator[str]:
     """Yield each site that cannot reach its app from one of its hosts. Requests fail there, even if nothing changes."""
-    for site in definitions.project.services_of_kind(Kind.SITE):
+    project = definitions.project
+    for site in project.services_of_kind(Kind.SITE):
         for host in definitions.placement.hosts[site.name]:
-            for other, problem in _unreachable(definitions, site, host, started):
-                if _is_front_of(definitions.project, site, other):
+            for other in definitions.remote_peers(site, host, _likely_peers(project, site)):
+                if _is_front_of(project, site, other) and (
+                    problem := _problem(definitions, site, host, other, started)
+                ):
                     yield f"{site.name}: {problem}"
 
 
-def _unreachable(
-    definitions: Definitions, service: Service, host: HostState, started: Collection[str]
-) -> Iterator[tuple[Service, str]]:
-    for other in definitions.remote_peers(service, host):
-        if _may_connect(definitions.project, service, other) and (
-            problem := _problem(definitions, service, host, other, started)
-        ):
-            yield other, problem
-
-
 def _is_front_of(project: Project, site: Service, other: Service) -> bool:
-    return site.name in (*guesses.sites_in_front(project, other), *guesses.possible_fronts(project, other))
+    return site.name in _fronts(project)[other.name]
 
 
-def _may_connect(project: Project, service: Service, other: Service) -> bool:
-    """Return whether a service is likely to connect to another one."""
-    if service.name in units.sites_of(project, other) or (service.uses(other.name) and other.offered_ports):
-        return True
-    if service.kind is Kind.DATA:
-        return False
-    # A worker has the ports of the image that it shares with a site, but does not listen on them.
-    has_own_image = all(
-        site.image.fingerprint != other.image.fingerprint for site in project.services_of_kind(Kind.SITE)
-    )
-    return other.kind is Kind.DATA or (has_own_image and bool(other.offered_ports))
+@project_index
+def _fronts(project: Project) -> dict[str, set[str]]:
+    """Return the sites whose app each service is, or may be."""
+    return {
+        name: {*guesses.sites_in_front(project, service), *guesses.possible_fronts(project, service)}
+        for name, service in project.services.items()
+    }
+
+
+def _likely_peers(project: Project, service: Service) -> set[str]:
+    """Return the services to which this one is likely to connect."""
+    peers = {app.name for app in units.apps_of(project, service)}
+    peers.update(other.name for other in project.services_named(service.used_names) if other.offered_ports)
+    return peers if service.kind is Kind.DATA else peers | _servers(project)
+
+
+@project_index
+def _servers(project: Project) -> set[str]:
+    """Return the services to which an app may connect without naming them in the file."""
+    servers = set()
+    for name, service in project.services.items():
+        # A worker has the ports of the image that it shares with a site, but does not listen on them.
+        if service.kind is Kind.DATA or (service.offered_ports and not guesses.runs_site_code(project, service)):
+            servers.add(name)
+    return servers
 
 
 def _problem(
@@ -81,9 +89,10 @@ def _problem(
         return ""
     there = definitions.placement.hosts[other.name][0]
     problem = f"on {host.name} it cannot reach {other.name}, which runs on {there.name}: {', and '.join(remedies)}"
-    if service.name in units.sites_of(project, other) and not other.hosts and not project.data_of(other):
+    is_its_app = other in units.apps_of(project, service)
+    if is_its_app and not other.hosts and not project.data_of(other):
         problem += f". To run {other.name} on each host of the site instead, give it `x-rosterd: {{kind: app}}`"
-    elif service.name in units.sites_of(project, other):
+    elif is_its_app:
         problem += f". Or keep {service.name} beside its app, with `x-rosterd: {{hosts: [{there.url}]}}`"
     return problem
 

@@ -11,6 +11,7 @@ from rosterd_ctl.planning.carry_over import carry_over, predates_details
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.placement import Placement, placement_on
 from rosterd_ctl.planning.plan import Action, Plan, Planner, Request
+from rosterd_ctl.project.graphs import inverted
 from rosterd_ctl.project.model import Kind, Project, Service
 from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.state.drift import drift, refuse_partly_down
@@ -34,8 +35,9 @@ def restart_request(
     if not chosen:
         raise Refused(f"{project.name} has no site or worker to restart: name a service")
     if with_dependents:
+        followers = inverted({service.name: _restarts_with(service) for service in usual})
         for name in chosen:
-            chosen += [service.name for service in usual if _follows(service, name) and service.name not in chosen]
+            chosen += [follower for follower in followers.get(name, ()) if follower not in chosen]
     return Request(project, urls=(), named=chosen, is_restart=True, runs_migrations=False)
 
 
@@ -58,9 +60,9 @@ def _restarts_by_default(service: Service, hosts: Sequence[HostState], history: 
     return service.restart in ("always", "unless-stopped", "any") or not has_ended_well
 
 
-def _follows(service: Service, other: str) -> bool:
-    """Return whether `depends_on` has a service restart with another one."""
-    return bool(service.definition.get("depends_on", {}).get(other, {}).get("restart"))
+def _restarts_with(service: Service) -> list[str]:
+    """Return the services with which `depends_on` has this one restart."""
+    return [name for name, entry in service.definition.get("depends_on", {}).items() if entry.get("restart")]
 
 
 def _kept_placement(project: Project, hosts: Sequence[HostState], history: History) -> Placement:

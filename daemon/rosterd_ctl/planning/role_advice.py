@@ -53,7 +53,8 @@ def for_deploy(
 def _on_data_left_behind(project: Project, behind: Sequence[Service], history: History, *, has_steps: bool) -> Advice:
     """Return the advice on the services that count as data, although the file does not say that they are."""
     advice = Advice()
-    doubtful = [service for service in guesses.doubtful_data(project) if service in behind]
+    behind_names = {service.name for service in behind}
+    doubtful = [service for service in guesses.doubtful_data(project) if service.name in behind_names]
     apps = [service.name for service in doubtful if guesses.may_be_app(project, service)]
     if apps and roles.asks_if_behind(history):
         advice.half_release.append(_half_release(project, apps))
@@ -65,7 +66,7 @@ def _on_data_left_behind(project: Project, behind: Sequence[Service], history: H
         advice.warnings.append(_behind_by_guess(others))
 
     unlisted = [service for service in project.services_of_kind(Kind.DATA) if roles.is_unlisted(service)]
-    if any(service in behind for service in unlisted):
+    if any(service.name in behind_names for service in unlisted):
         advice.half_release.append(_still_data(unlisted))
     elif unlisted:
         advice.warnings.append(_still_data(unlisted))
@@ -75,10 +76,11 @@ def _on_data_left_behind(project: Project, behind: Sequence[Service], history: H
 def for_rollback(target: Project, restored: Project, created: Sequence[Service], history: History) -> Advice:
     """Return the advice for a rollback. `restored` is what the target has become in the plan."""
     advice = Advice()
+    doubtful = {service.name for service in guesses.doubtful_data(restored)}
     for name, earlier in target.services.items():
         service = restored.services[name]
         has_left_data = service.kind in (Kind.SITE, Kind.WORKER)
-        may_be_app = service in guesses.doubtful_data(restored) and guesses.may_be_app(restored, service)
+        may_be_app = name in doubtful and guesses.may_be_app(restored, service)
         if service.image.fingerprint != earlier.image.fingerprint and (has_left_data or may_be_app):
             advice.warnings.append(
                 f"{name}: it keeps its image, since it has run as data, and an older image may not read its files. "
@@ -129,7 +131,8 @@ def _may_be_downgraded(project: Project, service: Service) -> bool:
 def _how_to_declare(project: Project) -> str:
     """Return the choices for `x-rosterd.data`. A finished list would be pasted unread, and end all warnings."""
     doubtful = _in_doubt(project)
-    sure = [service.name for service in project.services_of_kind(Kind.DATA) if service not in doubtful]
+    doubtful_names = {service.name for service in doubtful}
+    sure = [service.name for service in project.services_of_kind(Kind.DATA) if service.name not in doubtful_names]
     choices = [f"{service.name} (now {service.kind})" for service in doubtful]
     with_sure = f", with `{', '.join(sure)}`" if sure else ""
     return (
@@ -201,8 +204,8 @@ def _service_notes(definitions: Definitions, service: Service, history: History)
         if is_replaced:
             yield f"{name}: its requests fail while it is replaced, since it is data"
     elif _is_job(service, history):
-        sites = project.services_of_kind(Kind.SITE)
-        if any(name in part.needs for site in sites for part in (site, *units.apps_of(project, site))):
+        dependents = [user for user in project.services_named(project.users_of(service)) if name in user.needs]
+        if any(user.kind is Kind.SITE or units.sites_of(project, user) for user in dependents):
             yield (
                 f"{name}: it is a job that a site depends on, so it runs first. "
                 "Give it `x-rosterd: {kind: migration}`, so that a rollback does not run it again"
@@ -212,10 +215,10 @@ def _service_notes(definitions: Definitions, service: Service, history: History)
                 f"{name}: it is a job, and no site waits for it. If it prepares the database, give it "
                 "`x-rosterd: {kind: migration}`: it then ends before the sites start, and no rollback runs it"
             )
-    elif service.kind is Kind.WORKER and (fronts := guesses.possible_fronts(project, service)):
+    elif service.kind is Kind.WORKER and (front := next(guesses.possible_fronts(project, service), "")):
         effect = "requests fail while it is replaced" if is_replaced else "its later releases will fail requests"
         remedy = "To have them held, give it `x-rosterd: {kind: app}`"
-        yield f"{name}: if it is the app behind {fronts[0]}, {effect}. {remedy}"
+        yield f"{name}: if it is the app behind {front}, {effect}. {remedy}"
 
 
 def _is_job(service: Service, history: History) -> bool:

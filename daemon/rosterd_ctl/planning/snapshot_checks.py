@@ -48,26 +48,29 @@ def command_to_stop(project: str, job: Container, url: str) -> Hint:
 
 def obstacles(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
     """Yield why a site cannot have the snapshot that it asks for."""
-    if not service.takes_snapshot:
-        return
-    unit = unit_of(definitions.project, service)
+    if service.takes_snapshot:
+        for cause in hindrances(definitions, service, host):
+            yield f"{cause}, or remove {EXTENSION}.snapshot"
+
+
+def hindrances(definitions: Definitions, site: Service, host: HostState) -> Iterator[str]:
+    """Yield why a site could not have a snapshot, whether or not it asks for one."""
+    unit = unit_of(definitions.project, site)
     causes = [cause for part in unit for cause in _foreign_mounts(definitions.project, part, host)]
-    for cause in causes or _other_writers(definitions, unit, planned_sources(definitions, service, host), host):
-        yield f"{cause}, or remove {EXTENSION}.snapshot"
+    yield from causes or _other_writers(definitions, unit, planned_sources(definitions, site, host), host)
 
 
 def bypass(project: Project, site: Service) -> str:
     """Return how a write can reach a site while the balancers hold its requests; empty if none can."""
     unit = unit_of(project, site)
-    others = [other for other in project.services.values() if other not in unit and other.kind is not Kind.MIGRATION]
     for part in unit:
         if part.definition.get("ports"):
             return f"{part.name} publishes a port"
         has_external = any(project.networks[key].get("external") for key in part.definition.get("networks", ()))
         if has_external or part.definition.get("network_mode", "none") != "none":
             return f"{part.name} is on a network that is not the project's own"
-        for other in others:
-            if other.uses(part.name) or part.name in other.attached_to:
+        for other in project.services_named([*project.users_of(part), *project.attachers_of(part)]):
+            if other not in unit and other.kind is not Kind.MIGRATION:
                 return f"{other.name} uses {part.name} directly"
     return ""
 
@@ -92,7 +95,8 @@ def _foreign_mounts(project: Project, service: Service, host: HostState) -> Iter
 def _other_writers(definitions: Definitions, unit: list[Service], sources: list[str], host: HostState) -> Iterator[str]:
     """Yield the services and containers outside the unit that may write its data."""
     known = {part.name for part in unit}
-    for other in _placed_on(definitions, definitions.project.services.values(), host):
+    sharers = definitions.source_indexes[host.name].overlapping(sources)
+    for other in _placed_on(definitions, definitions.project.services_named(sharers), host):
         if other in unit or not may_write(definitions.mounts(other, host), sources):
             continue
         known.add(other.name)
@@ -100,7 +104,7 @@ def _other_writers(definitions: Definitions, unit: list[Service], sources: list[
             yield f"{other.name} would change its data before the snapshot: run that command at the site's start"
         else:
             yield f"a snapshot would take back what {other.name} writes to its data: give that mount :ro"
-    siblings = (container for container in host.containers if container.service not in known)
+    siblings = sorted((each for name in sharers - known for each in host.all_of(name)), key=host.containers.index)
     for container in writers(definitions.project.name, (*siblings, *host.neighbours), sources):
         remedy = "stop that container"
         if container.labels.get(ONE_OFF) == "True":

@@ -21,7 +21,8 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
-from rosterd_ctl.project.model import APP, COMPLETED, Document, Kind, Mount, Project, Service, Storage
+from rosterd_ctl.project.graphs import inverted, reachable
+from rosterd_ctl.project.model import APP, COMPLETED, Document, Kind, Mount, Project, Service, Storage, project_index
 
 _SOCKET_PATH: Final = re.compile(r"^(/var)?/run(/|$)|^/tmp$|sock(et)?s?$")
 _CACHE_OR_LOG: Final = re.compile(r"(/\.?cache|^/var/log)(/|$)")
@@ -39,22 +40,21 @@ def guess_data(
 ) -> set[str]:
     """Return the services that look like databases: they write a volume, and do not run the application's code."""
     origins = {name: _image_origins(service, config) for name, service in services.items()}
-
-    def shares_origin(name: str, other: str) -> bool:
-        return not origins[name].isdisjoint(origins[other])
+    site_origins = {origin for site in sites for origin in origins[site]}
 
     def follows_migration(name: str, migration: str) -> bool:
         # Such as Django behind an nginx: it writes uploads, but has to follow the migrations of its own image.
         is_its_database = services[migration].connects_to(name)
-        return services[name].image.is_built and shares_origin(name, migration) and not is_its_database
+        shares_origin = not origins[name].isdisjoint(origins[migration])
+        return services[name].image.is_built and shares_origin and not is_its_database
 
     data = set()
     for name, service in services.items():
         if service.declared_kind or name in sites or name in migrations:
             continue
-        runs_site_code = any(shares_origin(name, site) for site in sites)
-        runs_migrated_code = any(follows_migration(name, migration) for migration in migrations)
-        if _written_mounts(service) and not runs_site_code and not runs_migrated_code:
+        if not _written_mounts(service) or origins[name] & site_origins:
+            continue
+        if not any(follows_migration(name, migration) for migration in migrations):
             data.add(name)
     return data
 
@@ -71,16 +71,17 @@ def _image_origins(service: Service, config: Document) -> set[object]:
 def promote_apps(project: Project, known_data: Collection[str]) -> Project:
     """Make workers of the apps that look like data, and of the services that run an app's image."""
     candidates = [service for service in guessed_data(project) if service.name not in known_data]
-    apps = [service for service in project.services.values() if service.declared_kind == APP]
+    apps = list(_declared_apps(project))
     behind_sites = [service for service in candidates if sites_in_front(project, service)]
     apps += [service for service in behind_sites if not _database_reason(project, service)]
 
+    app_names = {app.name for app in apps}
     app_images = {app.image.fingerprint for app in apps}
     services = dict(project.services)
     for service in candidates:
         runs_app_image = service.image.fingerprint in app_images
-        is_sibling = runs_app_image and not _database_ports(service) and not _private_folder(service, apps)
-        if service in apps or is_sibling:
+        may_be_sibling = runs_app_image and not _database_ports(service)
+        if service.name in app_names or (may_be_sibling and not _private_folder(service, apps)):
             services[service.name] = replace(service, kind=Kind.WORKER)
     return replace(project, services=services)
 
@@ -103,8 +104,12 @@ def may_be_app(project: Project, service: Service) -> bool:
     """Return whether a service that counts as data may rather be a part of the application."""
     if _database_ports(service):
         return False
-    same_image = [other for other in project.services.values() if other.image.fingerprint == service.image.fingerprint]
-    return any(_uses_database(project, other) for other in same_image) or bool(sites_in_front(project, service))
+    return service.image.fingerprint in _database_client_images(project) or bool(sites_in_front(project, service))
+
+
+@project_index
+def _database_client_images(project: Project) -> set[str]:
+    return {project.services[name].image.fingerprint for name in _database_clients(project)}
 
 
 def doubtful_data(project: Project) -> list[Service]:
@@ -116,16 +121,16 @@ def may_be_store(project: Project, site: Service) -> bool:
     """Return whether a site may rather be data with a route, as MinIO is."""
     if site.kind is not Kind.SITE or site.declared_kind or site.follows_list or site.image.is_built:
         return False
-    others = [other for other in project.services.values() if other.image.fingerprint != site.image.fingerprint]
+    users = project.services_named(project.users_of(site))
+    others = [other for other in users if other.image.fingerprint != site.image.fingerprint]
     has_clients = any(other.connects_to(site.name) for other in others)
     return has_clients and bool(_written_mounts(site)) and not _uses_database(project, site)
 
 
 def has_own_volume(project: Project, service: Service) -> bool:
     """Return whether a service writes more than caches, logs, and the volumes of other programs that it uses."""
-    used = [other for name, other in project.services.items() if service.uses(name)]
     theirs = set()
-    for other in used:
+    for other in project.services_named(service.used_names):
         if other.image.fingerprint != service.image.fingerprint and other.kind is not Kind.MIGRATION:
             theirs |= {mount.store for mount in _written_mounts(other) if mount.source}
     own = [mount for mount in _written_mounts(service) if mount.store not in theirs]
@@ -133,11 +138,19 @@ def has_own_volume(project: Project, service: Service) -> bool:
 
 
 def _uses_database(project: Project, service: Service) -> bool:
-    """Return whether a service connects to one of the project's databases, or has the URL of any other."""
-    for name, other in project.services.items():
-        if name != service.name and _database_ports(other) and service.connects_to(name):
-            return True
-    return any(_DATABASE_URL.match(value) for value in service.environment.values())
+    return service.name in _database_clients(project)
+
+
+@project_index
+def _database_clients(project: Project) -> set[str]:
+    """Return the services that connect to one of the project's databases, or have the URL of any other."""
+    databases = {name for name, service in project.services.items() if _database_ports(service)}
+    clients = set()
+    for name, service in project.services.items():
+        has_url = any(_DATABASE_URL.match(value) for value in service.environment.values())
+        if has_url or (service.connections - {name}) & databases:
+            clients.add(name)
+    return clients
 
 
 def _database_reason(project: Project, service: Service) -> str:
@@ -181,14 +194,21 @@ def _private_folder(service: Service, others: Collection[Service]) -> str:
 
 def sites_in_front(project: Project, service: Service) -> dict[str, str]:
     """Return the sites whose app a service is, or would be as a worker, each with the reason."""
-    sites = _sites(project)
-    reasons = {}
-    for site in sites:
-        if service.declared_kind == APP and (len(sites) == 1 or site.uses(service.name)):
-            reasons[site.name] = "the file says so"
-        elif not service.declared_kind and (reason := _app_reason(site, service)):
-            reasons[site.name] = reason
-    return reasons
+    if service.declared_kind == APP:
+        sites = _sites(project)
+        if len(sites) > 1:
+            sites = _sites_named(project, project.users_of(service))
+        return {site.name: "the file says so" for site in sites}
+    if service.declared_kind:
+        return {}
+    same_image = _nginx_sites_by_image(project).get(service.image.fingerprint, [])
+    sites = _sites_named(project, [*project.users_of(service), *same_image])
+    return {site.name: reason for site in sites if (reason := _app_reason(site, service))}
+
+
+@project_index
+def _nginx_sites_by_image(project: Project) -> dict[str, list[str]]:
+    return inverted({site.name: [site.image.fingerprint] for site in _sites(project) if _is_nginx(site)})
 
 
 def _app_reason(site: Service, service: Service) -> str:
@@ -224,12 +244,9 @@ def _shared_mounts(site: Service, service: Service) -> list[Mount]:
 
 def may_be_behind(project: Project, site: Service, worker: Service) -> bool:
     """Return whether a site may pass requests on to a worker, as Caddy or Kong does by a file that is not read."""
-    if _is_named_as_worker(worker):
-        return False
     if site.uses(worker.name):
-        return True
-    runs_site_code = any(other.image.fingerprint == worker.image.fingerprint for other in _sites(project))
-    if runs_site_code:
+        return not _is_named_as_worker(worker)
+    if not may_be_behind_any_site(project, worker):
         return False
     is_front = not _uses_database(project, site)
     if worker.uses(site.name):  # it may be a client of the site, which cannot start without it
@@ -237,29 +254,50 @@ def may_be_behind(project: Project, site: Service, worker: Service) -> bool:
     return is_front or bool(worker.offered_ports)
 
 
-def possible_fronts(project: Project, worker: Service) -> list[str]:
-    """Return the sites whose app a plain worker may be, although `sites_in_front` has too little evidence."""
+def may_be_behind_any_site(project: Project, worker: Service) -> bool:
+    """Return whether even a site that does not name a worker may pass requests on to it."""
+    return not runs_site_code(project, worker) and not _is_named_as_worker(worker)
+
+
+def runs_site_code(project: Project, service: Service) -> bool:
+    return service.image.fingerprint in _site_images(project)
+
+
+@project_index
+def _site_images(project: Project) -> set[str]:
+    return {site.image.fingerprint for site in _sites(project)}
+
+
+def possible_fronts(project: Project, worker: Service) -> Iterator[str]:
+    """Yield the sites whose app a plain worker may be, although `sites_in_front` has too little evidence."""
     if worker.declared_kind or is_named_as_job(worker) or _database_ports(worker) or sites_in_front(project, worker):
-        return []
+        return
     if not worker.image.is_built and not _uses_database(project, worker):
-        return []
-    fronts = []
-    for site in _sites(project):
-        is_unread_front = not site.upstreams and not _uses_database(project, site)
-        is_likely = site.uses(worker.name) or (is_unread_front and worker.offered_ports)
-        if is_likely and may_be_behind(project, site, worker):
-            fronts.append(site.name)
-    return fronts
+        return
+    likely = project.users_of(worker)
+    if worker.offered_ports and may_be_behind_any_site(project, worker):
+        likely = [*likely, *_unread_fronts(project)]
+    for site in _sites_named(project, likely):
+        if may_be_behind(project, site, worker):
+            yield site.name
+
+
+@project_index
+def _unread_fronts(project: Project) -> list[str]:
+    """Return the sites that may be proxies whose configuration is not read."""
+    return [site.name for site in _sites(project) if not site.upstreams and not _uses_database(project, site)]
 
 
 def may_inherit_app(project: Project, service: Service) -> bool:
     """Return whether a service may have `kind: app` only from a YAML anchor that it shares with the real app."""
 
     def is_used(app: Service) -> bool:
-        return any(site.uses(app.name) for site in _sites(project))
+        return bool(_sites_named(project, project.users_of(app)))
 
-    others = [other for other in project.services.values() if other.declared_kind == APP and other.name != service.name]
-    if service.declared_kind != APP or not others:
+    if service.declared_kind != APP:
+        return False
+    others = [other for other in _declared_apps(project) if other.name != service.name]
+    if not others:
         return False
     if _is_named_as_worker(service):
         return True
@@ -267,6 +305,15 @@ def may_inherit_app(project: Project, service: Service) -> bool:
         return False
     twins = [other for other in others if other.image.fingerprint == service.image.fingerprint]
     return any(is_used(twin) or "command" in service.definition for twin in twins)
+
+
+@project_index
+def _declared_apps(project: Project) -> list[Service]:
+    return [service for service in project.services.values() if service.declared_kind == APP]
+
+
+def _sites_named(project: Project, names: Collection[str]) -> list[Service]:
+    return [service for service in project.services_named(names) if service.kind is Kind.SITE]
 
 
 def _sites(project: Project) -> list[Service]:
@@ -295,20 +342,15 @@ def may_prepare_sites(project: Project, service: Service) -> bool:
     """Return whether a worker looks like an init job, for which an app may wait without a depends_on."""
     is_long_running = service.restart in _RESTARTS_ALWAYS or _is_named_as_worker(service)
     follows_migration = COMPLETED in service.needs.values()
-    return not is_long_running and not follows_migration and not _needs_site(project, service)
+    return not is_long_running and not follows_migration and service.name not in _needing_sites(project)
 
 
-def _needs_site(project: Project, service: Service) -> bool:
-    """Return whether a service is a site or its app, or uses one, also by way of others."""
-    reached = [service]
-    for user in reached:
-        is_app = user.kind is Kind.WORKER and sites_in_front(project, user)
-        if user.kind is Kind.SITE or is_app:
-            return True
-        for name, other in project.services.items():
-            if user.uses(name) and other not in reached:
-                reached.append(other)
-    return False
+@project_index
+def _needing_sites(project: Project) -> set[str]:
+    """Return the sites, their apps, and the services that use either, also by way of others."""
+    apps = [worker for worker in project.services_of_kind(Kind.WORKER) if sites_in_front(project, worker)]
+    users = {name: project.users_of(service) for name, service in project.services.items()}
+    return reachable(users, (service.name for service in (*_sites(project), *apps)))
 
 
 def is_named_as_job(service: Service) -> bool:

@@ -48,9 +48,11 @@ def build_project(config: Document, images: Mapping[str, Image], mounts: Mapping
         volumes={volume["name"]: volume | {"x-key": key} for key, volume in config.get("volumes", {}).items()},
         networks=config.get("networks", {}),
     )
+    with_apps = guesses.promote_apps(project, ())
     errors = []
     for name, service in project.services.items():
-        errors += [f"{name}: {error}" for error in _contradictions(project, service)]
+        unit = [service, *units.apps_of(with_apps, service)]
+        errors += [f"{name}: {error}" for error in _contradictions(project, service, unit)]
     if errors:
         raise Refused("\n".join(errors))
     return project
@@ -103,6 +105,8 @@ def _stored_options(service: Service, keys: ServiceKeys, config: Document) -> St
 def _upstream_services(service: Service, config: Document) -> list[str]:
     """Return the services that this one's configuration files name as upstreams, by any of their host names."""
     upstream_hosts = service.image.upstreams.union(*(mount.upstreams for mount in service.mounts))
+    if not upstream_hosts:
+        return []
     upstreams = []
     for name, other in config["services"].items():
         host_names = {name, other.get("container_name")}
@@ -175,7 +179,7 @@ def _find_migrations(services: Mapping[str, Service]) -> set[str]:
     return migrations & services.keys()
 
 
-def _contradictions(project: Project, service: Service) -> Iterator[str]:
+def _contradictions(project: Project, service: Service, unit: Collection[Service]) -> Iterator[str]:
     """Yield each way in which a service's `x-rosterd` contradicts the rest of the file, with the remedy."""
     declared = service.declared_kind
     key = f"{EXTENSION}.kind is {declared}"
@@ -189,7 +193,6 @@ def _contradictions(project: Project, service: Service) -> Iterator[str]:
         yield f"{key}, but no site uses it: name it in the depends_on of the site in front of it"
     if not service.takes_snapshot:
         return
-    unit = [service, *units.apps_of(guesses.promote_apps(project, ()), service)]
     if service.kind is not Kind.SITE:
         yield f"only a site can have {EXTENSION}.snapshot: remove the key"
     elif not any(mount.holds_data for part in unit for mount in part.mounts):

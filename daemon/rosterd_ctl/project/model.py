@@ -6,12 +6,16 @@ These values name no path of the machine that has read the project, so the histo
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Any, Final, TypedDict, cast
+from functools import cached_property, wraps
+from typing import Any, Final, TypedDict, TypeVar, cast
 
+from rosterd_ctl.project.graphs import inverted
 from rosterd_node.registrar.containers import Container
+
+T = TypeVar("T")
 
 Document = dict[str, Any]
 """A part of a Compose file, as `docker compose config` prints it."""
@@ -26,6 +30,9 @@ CONTENT: Final = "content"
 
 RELEASE_IMAGES: Final = "rosterd.invalid/release"
 """No registry can have this name, so Docker never pulls a stranger's image in the place of a missing one."""
+
+_HOST_IN_URL: Final = re.compile(r"(?:@|//)([\w.-]+)(?=(?::\d+)?(?:/|$))")
+_HOST_WITH_PORT: Final = re.compile(r"^([\w.-]+):\d+$")
 
 
 class Kind(StrEnum):
@@ -158,7 +165,7 @@ class StoredOptions(TypedDict, total=False):
     """The variables that Docker's client once gave to it, by host."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Service:
     """`definition` has the keys of the Compose file that the other fields do not replace."""
 
@@ -241,7 +248,7 @@ class Service:
     def networks(self) -> set[str]:
         return set() if "network_mode" in self.definition else set(self.definition.get("networks", ["default"]))
 
-    @property
+    @cached_property
     def needs(self) -> dict[str, str]:
         """The services that it depends on, each with its condition."""
         return {name: each["condition"] for name, each in self.definition.get("depends_on", {}).items()}
@@ -265,7 +272,7 @@ class Service:
         mounts = [(each.store, each.target, each.digest) for each in self.mounts]
         return self.container_definition, self.image.fingerprint, mounts
 
-    @property
+    @cached_property
     def offered_ports(self) -> tuple[int, ...]:
         """As for the registrar: the TCP ports of the image, or else those of the file."""
         exposed = (str(each).removesuffix("/tcp") for each in self.definition.get("expose", ()))
@@ -273,7 +280,7 @@ class Service:
         published = (port["target"] for port in ports if port.get("protocol", "tcp") == "tcp")
         return self.image.ports or tuple(sorted({*published, *(int(each) for each in exposed if each.isdigit())}))
 
-    @property
+    @cached_property
     def fixed_ports(self) -> list[Port]:
         published = (each for each in self.definition.get("ports", ()) if str(each.get("published")).isdigit())
         ports = (
@@ -324,16 +331,25 @@ class Service:
             remedy = "if it only reads its mounts, add :ro to them"
         return f"{doubt} ({remedy})"
 
+    @cached_property
+    def connections(self) -> frozenset[str]:
+        """The services that it depends on, and the names that it has as hosts in its variables."""
+        names = set(self.needs)
+        for variable, value in self.environment.items():
+            names.update(_HOST_IN_URL.findall(value), _HOST_WITH_PORT.findall(value))
+            if "HOST" in variable.upper():
+                names.add(value)
+        return frozenset(names)
+
+    @cached_property
+    def used_names(self) -> frozenset[str]:
+        return self.connections.union(self.upstreams)
+
     def connects_to(self, other: str) -> bool:
-        """Return whether it depends on a service, or has that name as a host in a variable."""
-        in_address = re.compile(rf"(@|//){re.escape(other)}(:\d+)?(/|$)|^{re.escape(other)}:\d+$")
-        for name, value in self.environment.items():
-            if in_address.search(value) or (value == other and "HOST" in name.upper()):
-                return True
-        return other in self.needs
+        return other in self.connections
 
     def uses(self, other: str) -> bool:
-        return other in self.upstreams or self.connects_to(other)
+        return other in self.used_names
 
     def to_container(self, project: str) -> Container:
         """Return what a registrar would see of it."""
@@ -379,9 +395,24 @@ class Project:
     services: dict[str, Service]
     volumes: Document = field(default_factory=dict)
     networks: Document = field(default_factory=dict)
+    indexes: dict[object, Any] = field(default_factory=dict, init=False, compare=False, repr=False)
+    """The results of the functions with `@project_index`. A changed copy begins without them."""
 
     def services_of_kind(self, kind: Kind) -> list[Service]:
-        return [service for service in self.services.values() if service.kind is kind]
+        return list(_by_kind(self)[kind])
+
+    def services_named(self, names: Iterable[str]) -> list[Service]:
+        """Return those of these services that the project has, in its own order."""
+        positions = _positions(self)
+        return [self.services[name] for name in sorted(positions.keys() & names, key=positions.__getitem__)]
+
+    def users_of(self, service: Service) -> list[str]:
+        """Return the names of the services that use this one."""
+        return _users(self).get(service.name, [])
+
+    def attachers_of(self, service: Service) -> list[str]:
+        """Return the names of the services that use this one's very container."""
+        return _attachers(self).get(service.name, [])
 
     def with_services_of(self, other: Project, names: Collection[str]) -> Project:
         """Return it with these services as another version of the project has them, or lacks them."""
@@ -406,5 +437,46 @@ class Project:
 
     def data_of(self, service: Service) -> list[Mount]:
         """Return the mounts that tie a service to a host: it writes them, or reads what another one writes."""
-        written = {mount.store for each in self.services.values() for mount in each.mounts if mount.holds_data}
+        written = _written_stores(self)
         return [mount for mount in service.mounts if mount.store in written or mount.storage is Storage.DATA]
+
+
+def project_index(build: Callable[[Project], T]) -> Callable[[Project], T]:
+    """Run a function only once for each project, which keeps the result. Callers must not change that result.
+
+    A question about one service uses such an index in place of a search through all services.
+    """
+
+    @wraps(build)
+    def look_up(project: Project) -> T:
+        if build not in project.indexes:
+            project.indexes[build] = build(project)
+        index: T = project.indexes[build]
+        return index
+
+    return look_up
+
+
+@project_index
+def _by_kind(project: Project) -> dict[Kind, list[Service]]:
+    return {kind: [service for service in project.services.values() if service.kind is kind] for kind in Kind}
+
+
+@project_index
+def _positions(project: Project) -> dict[str, int]:
+    return {name: position for position, name in enumerate(project.services)}
+
+
+@project_index
+def _users(project: Project) -> dict[str, list[str]]:
+    return inverted({name: service.used_names for name, service in project.services.items()})
+
+
+@project_index
+def _attachers(project: Project) -> dict[str, list[str]]:
+    return inverted({name: service.attached_to for name, service in project.services.items()})
+
+
+@project_index
+def _written_stores(project: Project) -> set[tuple[Storage, str]]:
+    return {mount.store for service in project.services.values() for mount in service.mounts if mount.holds_data}

@@ -6,7 +6,8 @@ An app is stored as a worker. All else follows from the stored project, so a rol
 from __future__ import annotations
 
 from rosterd_ctl.project import guesses
-from rosterd_ctl.project.model import Kind, Project, Service
+from rosterd_ctl.project.graphs import inverted
+from rosterd_ctl.project.model import Kind, Project, Service, project_index
 
 
 def sites_of(project: Project, service: Service) -> dict[str, str]:
@@ -18,7 +19,12 @@ def sites_of(project: Project, service: Service) -> dict[str, str]:
 
 def apps_of(project: Project, site: Service) -> list[Service]:
     """Return the apps behind a site."""
-    return [service for service in project.services.values() if site.name in sites_of(project, service)]
+    return project.services_named(_apps_by_site(project).get(site.name, ()))
+
+
+@project_index
+def _apps_by_site(project: Project) -> dict[str, list[str]]:
+    return inverted({name: sites_of(project, service) for name, service in project.services.items()})
 
 
 def proxies_of(project: Project, service: Service) -> list[str]:
@@ -27,7 +33,8 @@ def proxies_of(project: Project, service: Service) -> list[str]:
         return []
     sites = sites_of(project, service)
     proxies = []
-    for name, other in project.services.items():
+    for other in project.services_named([*project.users_of(service), *sites]):
+        name = other.name
         if name == service.name or other.kind is Kind.MIGRATION:
             continue
         if service.name in other.upstreams or guesses.may_proxy(other, service, is_its_site=name in sites):

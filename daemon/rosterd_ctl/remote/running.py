@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from functools import cached_property
 from typing import Final
 
 from rosterd_ctl.project.model import Document, Mount, Port, Storage
@@ -97,7 +98,7 @@ class Container:
         return self.status == "exited" and self.exit_code == 0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class HostState:
     """What one host has. `name` and `address` are those in the cluster, and `url` is the Compose file's name for it."""
 
@@ -149,9 +150,30 @@ class HostState:
         recorded = self.data.get(container.service, {}).items()
         return {target: source for target, source in recorded if target in container.mounts and source not in in_use}
 
+    @cached_property
+    def _by_service(self) -> dict[str, list[Container]]:
+        containers: dict[str, list[Container]] = {}
+        for container in self.containers:
+            containers.setdefault(container.service, []).append(container)
+        return containers
+
+    @cached_property
+    def _by_name_or_port(self) -> dict[str | int, list[Container]]:
+        containers: dict[str | int, list[Container]] = {}
+        for container in self.containers:
+            containers.setdefault(container.name, []).append(container)
+            for port in container.ports:
+                containers.setdefault(port.number, []).append(container)
+        return containers
+
+    def holders_of(self, name: str, ports: Iterable[Port]) -> list[Container]:
+        """Return the project's containers that have this name, or the number of one of these ports."""
+        keys: list[str | int] = [name, *(port.number for port in ports)]
+        return [container for key in keys for container in self._by_name_or_port.get(key, ())]
+
     def all_of(self, service: str) -> list[Container]:
         """Return the containers of a service, with those that were only created."""
-        return [container for container in self.containers if container.service == service]
+        return list(self._by_service.get(service, ()))
 
     def of(self, service: str) -> list[Container]:
         """Return the containers of a service that have ever run."""

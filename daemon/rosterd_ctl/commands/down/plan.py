@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
 from rosterd_ctl.commands.down.resources import Inventory, anonymous_volumes
+from rosterd_ctl.project.graphs import dependencies_first
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.running import Container, HostState
 from rosterd_ctl.state.history import History
@@ -22,10 +23,11 @@ Wave = list[tuple[str, Container]]
 
 def waves(inventories: Sequence[Inventory], history: History) -> list[Wave]:
     """Return the containers in the order in which they stop: by kind, and each before those that it depends on."""
+    depths = _depths(history)
     by_turn: dict[tuple[int, int], Wave] = defaultdict(list)
     for inventory in inventories:
         for container in inventory.containers:
-            turn = _ORDER.index(kind_of(container, history)), -_depth(container.service, history)
+            turn = _ORDER.index(kind_of(container, history)), -depths.get(container.service, 0)
             by_turn[turn].append((inventory.state.name, container))
     return [by_turn[turn] for turn in sorted(by_turn)]
 
@@ -39,11 +41,13 @@ def kind_of(container: Container, history: History) -> Kind:
     return Kind.DATA if any(mount.holds_data for mount in container.mounts.values()) else Kind.WORKER
 
 
-def _depth(name: str, history: History, dependents: Collection[str] = ()) -> int:
-    if name not in history.services or name in dependents:
-        return 0
-    needs = history.services[name].needs
-    return max((1 + _depth(needed, history, (*dependents, name)) for needed in needs), default=0)
+def _depths(history: History) -> dict[str, int]:
+    """Return the length of each service's longest chain of dependencies."""
+    needs = {name: service.needs for name, service in history.services.items()}
+    depths: dict[str, int] = {}
+    for name in dependencies_first(needs):
+        depths[name] = max((1 + depths.get(needed, 0) for needed in needs[name]), default=0)
+    return depths
 
 
 def ledger_after_down(ledger: Ledger, inventories: Sequence[Inventory], history: History) -> Ledger:
