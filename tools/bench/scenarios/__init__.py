@@ -10,6 +10,7 @@ from tools.bench.scenarios import (
     deploy,
     live,
     membership,
+    plan,
     scale,
     services,
     site,
@@ -23,6 +24,7 @@ from tools.bench.scenarios.scenario import Scenario
 SCENARIOS: tuple[Scenario, ...] = (
     startup.SCENARIO,
     deploy.SCENARIO,
+    plan.SCENARIO,
     template.SCENARIO,
     *scale.SCENARIOS,
     wave.SCENARIO,
