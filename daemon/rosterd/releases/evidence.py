@@ -202,6 +202,8 @@ class Record:
     missed_at: float = 0.0
     waiting: list[float] = field(default_factory=list)
     """When the requests began that have no response, since the last one that was served."""
+    troubles: Counter[Outcome] = field(default_factory=Counter)
+    """The requests since the switch that were rescued, were refused or have failed."""
 
     @property
     def may_fail_in_both(self) -> bool:
@@ -234,6 +236,7 @@ class Evidence:
     got: Counter[Outcome] = field(default_factory=Counter)
     """What visitors have got since the switch: served, rescued, refused or failed."""
     examples: dict[Outcome, Route] = field(default_factory=dict)
+    """The route that has had each outcome most often."""
     _is_outage: bool = False
 
     def note_old(self, sample: Sample, counts: Mapping[str, int], old: Container[int]) -> None:
@@ -322,7 +325,11 @@ class Evidence:
 
     def _note_got(self, outcome: Outcome, route: Route, number: int) -> None:
         self.got[outcome] += number
-        self.examples[outcome] = route
+        record = self.routes[route]
+        record.troubles[outcome] += number
+        most_frequent = self.routes.get(self.examples.get(outcome, route))
+        if most_frequent is None or record.troubles[outcome] >= most_frequent.troubles[outcome]:
+            self.examples[outcome] = route
 
     def _record(self, route: Route) -> Record:
         """When there are too many routes, the one that has gone longest without a request is forgotten."""

@@ -173,6 +173,16 @@ def test_history_outlasts_a_reload_and_is_bounded():
     assert "key" not in history.counts
 
 
+@pytest.mark.parametrize("order", [list, reversed])
+def test_example_of_an_outcome_is_its_most_frequent_route(order):
+    refusal = Sample(1, 0, 1), {"answered/1/403/3/0/0/GET::00:/export": 1}
+    html_for_a_file = Sample(1, 0, 0), {"answered/1/404/3/0/0/GET::00:/*.js": 1}
+    evidence = Evidence()
+    for sample, counts in order([refusal] * 9 + [html_for_a_file]):
+        evidence.note_new(sample, counts, {1}, 0)
+    assert judge(evidence, Switch("", "", "", ""), 1).notes.examples == {"refused": "GET /export"}
+
+
 def test_memory_for_routes_is_bounded():
     evidence = Evidence()
     evidence.note_new(NOTHING, {f"sent/GET::00:/page{n}": 1 for n in range(2 * MAX_ROUTES)} | {"sent/GE": 1}, {1}, 0)
