@@ -105,7 +105,8 @@ class Host:
 
     def attempt(self, script: str, environ: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[str]:
         """Run a shell script on the host, where `docker` is the host's own client and engine."""
-        inherited = {name: value for name, value in os.environ.items() if name != "DOCKER_HOST"}
+        # A worker of xdist has COLUMNS=80. An engine that inherits it cuts the commands in `docker top`.
+        inherited = {name: value for name, value in os.environ.items() if name not in ("DOCKER_HOST", "COLUMNS")}
         return attempt(*self.inside, "sh", "-ec", script, environ={**inherited, "PATH": self._path, **(environ or {})})
 
     def run(self, script: str, environ: Mapping[str, str] | None = None) -> str:

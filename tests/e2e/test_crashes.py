@@ -80,6 +80,7 @@ def crash_program(host: Host, container: str, program: str) -> None:
         return host.attempt(f"docker top {container} | awk '/{program}/ {{print $2; exit}}'").stdout.strip()
 
     before = pid()
+    assert before, f"{program} does not run:\n{host.docker('top', container)}"
     host.run(f"kill -9 {before}")
     until(lambda: pid() not in ("", before), f"the restart of {program} in {container}", WITHIN_S)
 
