@@ -135,7 +135,12 @@ async def test_further_services_and_projects_need_no_new_balancer(
     await shop.compose("up", "-d", "--force-recreate", "--no-deps", "balancer")
     for site in ("shop", "blog.localhost", "new.example.org"):
         await until_answered(shop, f"{site}/")
-    assert "config.candidate_rejected" in await logs(shop, "balancer")
+
+    async def is_mistake_logged() -> bool:
+        return "config.candidate_rejected" in await logs(shop, "balancer")
+
+    # HAProxy serves from its stored file before the daemon has read the settings.
+    await until(is_mistake_logged, "the mistake in the log")
 
 
 async def test_containers_come_and_go_and_the_balancer_loses_no_request(shop: QuickStart, image: str) -> None:
