@@ -12,7 +12,7 @@ from demo.local.network import Ports
 from demo.traffic.client import get_object
 from demo.traffic.haproxy_view import HAProxyUnreadableError, ServerView, ask, read_servers
 from demo.traffic.load import Load, LoadPlan, failures
-from demo.waiting import ask_until
+from demo.waiting import WaitedInVainError, ask_until
 from testbed.load import PATIENT_S, load_in_a_task
 from tests.support.answering import answering
 
@@ -49,8 +49,22 @@ async def until_served(cluster: ContainerCluster, number: int, ports: Ports | No
         wanted = {container.address for container in found}
         return len(found) == number and await answering(HOST, (ports or cluster.ports).http, 4 * number + 8) == wanted
 
-    await ask_until(served, UP_WITHIN_S, f"{number} web containers to answer")
+    try:
+        await ask_until(served, UP_WITHIN_S, f"{number} web containers to answer")
+    except WaitedInVainError as error:
+        error.add_note(f"HAProxy has {await servers(ports or cluster.ports)}")
+        error.add_note(await last_lines(cluster))
+        raise
     return found
+
+
+async def last_lines(cluster: ContainerCluster) -> str:
+    """Return each container with the end of its log, without the requests."""
+    lines = []
+    for container in await cluster.containers():
+        logged = [line for line in (await cluster.output_of(container)).splitlines() if "GET" not in line]
+        lines += [str(container), *logged[-40:]]
+    return "\n".join(lines)
 
 
 @asynccontextmanager
