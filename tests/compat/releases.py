@@ -25,14 +25,17 @@ TREE = Path(__file__).resolve().parents[2]
 INTERFACES = Path(__file__).with_name("interfaces")
 FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = "0660f2d", "ed62265e", "3ddf5945", "d485f113", "d85450d5", "ffc7c621"
 SEVENTH, EIGHTH = "6f6d7b23", "355c8bc4"
+LAST = EIGHTH
 COMMITS = sorted(file.stem for file in INTERFACES.glob("*.txt"))
 """To add a release, record its interface (interface.py), its exit codes (everyday.py) and a project (freeze.py)."""
 
 
 def sparing(commits):
-    """Return the parameters of a slow test. CI leaves out 0.4.0 to 0.6.0, and runs the releases around them."""
-    spared = {FIFTH, SIXTH, SEVENTH}
-    return [pytest.param(commit, marks=pytest.mark.release) if commit in spared else commit for commit in commits]
+    """Return the parameters of a slow live run, which CI makes only with the last release.
+
+    A test of what a release has recorded or stored does not use this: CI runs it for each release.
+    """
+    return [commit if commit == LAST else pytest.param(commit, marks=pytest.mark.release) for commit in commits]
 
 
 RUNTIME_PORT = 9999

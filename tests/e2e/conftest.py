@@ -33,19 +33,42 @@ from tests.e2e.readme import add_host, remove_apps
 ENGINE_START_S = 300.0
 ENGINE_STOP_S = 300.0
 
+WITHOUT_LAB = "the files without a lab"
+LONGEST_FIRST = (
+    WITHOUT_LAB,
+    "test_rosterctl.py",
+    "test_deploy.py",
+    "test_upgrade.py",
+    "test_moving_data.py",
+    "test_hosts.py",
+    "test_twins.py",
+)
+"""The batches that take several minutes. The short ones follow, so that the workers end together."""
+
+
+def batch_of(file: Path) -> str:
+    """Return the name of what one worker gets with this file. Files without a lab share the machine's ports."""
+    has_lab = "needs_lab" in file.read_text(encoding="utf-8")
+    return file.name if has_lab else WITHOUT_LAB
+
 
 class LabsAndTheRest(LoadFileScheduling):
-    """Gives each lab to one worker. Files without a lab share the machine's ports, so all go to the same worker."""
+    """Gives each lab to one worker, and all files without a lab to the same one."""
 
     def _split_scope(self, nodeid: str) -> str:
-        path = super()._split_scope(nodeid)
-        has_lab = "needs_lab" in (self.config.rootpath / path).read_text(encoding="utf-8")
-        return path if has_lab else "the rest"
+        return batch_of(self.config.rootpath / super()._split_scope(nodeid))
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Take the longest batches first. The others keep their order, which begins with the mark `minutes`."""
+    ranks = {batch: rank for rank, batch in enumerate(LONGEST_FIRST)}
+    items.sort(key=lambda item: ranks.get(batch_of(item.path), len(ranks)))
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> LabsAndTheRest:
-    config.option.loadscopereorder = False  # the mark `minutes` decides what begins
+    config.option.loadscopereorder = False  # xdist would begin with the batch that has most tests
     return LabsAndTheRest(config, log)
 
 

@@ -25,7 +25,6 @@ from tests.e2e.visits import load_of, servers, status, traffic, until_served, wo
 FOLLOWED_WITHIN_S = 30.0
 
 
-@pytest.mark.release
 async def test_cluster_is_scaled_up_and_down_without_a_reload(cluster: ContainerCluster) -> None:
     """Each server gets requests, and no request fails while there is a server."""
     await cluster.up("ha", "logs", "webapp", webapps=4)
@@ -59,7 +58,6 @@ async def leftovers(cluster: ContainerCluster) -> list[str]:
     return [*volumes.split(), *networks.split()]
 
 
-@pytest.mark.release
 async def test_no_request_fails_when_web_containers_are_stopped_killed_or_restarted(cluster: ContainerCluster) -> None:
     """The only exception is an answer that a killed server has sent in part, which HAProxy cannot request again.
 
@@ -121,7 +119,6 @@ ORDERS = (("ha", "logs", "webapp"), ("webapp", "ha", "logs"), ("logs", "webapp",
 
 
 @pytest.mark.parametrize("order", ORDERS, ids=" ".join)
-@pytest.mark.release
 async def test_services_become_one_cluster_in_any_order_of_starts(
     cluster: ContainerCluster, order: tuple[str, ...]
 ) -> None:
@@ -150,7 +147,6 @@ async def alive(cluster: ContainerCluster, container: Container) -> Sequence[str
     return [member["name"] for member in reply["members"]]
 
 
-@pytest.mark.release
 async def test_two_balancers_serve_the_same_and_one_is_enough(cluster: ContainerCluster) -> None:
     """The digests in their statuses are equal, also after one balancer was killed and started again."""
     await cluster.up("ha", "ha2", "webapp", webapps=2)
@@ -172,7 +168,6 @@ async def test_two_balancers_serve_the_same_and_one_is_enough(cluster: Container
     await ask_until(agree, FOLLOWED_WITHIN_S, "equal digests again")
 
 
-@pytest.mark.release
 async def test_gossip_key_is_replaced_without_a_failed_request(cluster: ContainerCluster) -> None:
     """The test runs the commands of the page. A container that starts later has the new key."""
     await cluster.up("ha", "webapp", webapps=2)
@@ -245,7 +240,6 @@ async def assert_admin_port_answers_only_to_its_own_names(cluster: ContainerClus
         assert (await cluster.run_in(ha, "python3", "-S", "-c", ask_as, name)).strip() == answer
 
 
-@pytest.mark.release
 async def test_killed_programs_are_restarted_without_zombies_or_failed_requests(cluster: ContainerCluster) -> None:
     """Each program of a balancer is killed, except the first process and HAProxy."""
     await cluster.up("ha", "webapp", webapps=2)
@@ -274,7 +268,6 @@ async def pid_of(cluster: ContainerCluster, container: Container, program: str) 
         return 0
 
 
-@pytest.mark.release
 async def test_program_that_cannot_run_ends_its_container(cluster: ContainerCluster) -> None:
     """Supervisord stops its retries, the container ends, and the engine restarts it."""
     image = "rosterd-webapp:dev"

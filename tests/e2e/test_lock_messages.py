@@ -19,7 +19,7 @@ from testbed.containers.hosts import attempt, run
 from testbed.containers.lab import needs_lab
 from testbed.polling import until
 from tests.compat.frozen_engine import FROZEN, Record, content_of
-from tests.compat.releases import EIGHTH, SEVENTH, sparing
+from tests.compat.releases import EIGHTH, SEVENTH
 
 pytestmark = [needs_lab, pytest.mark.usefixtures("images")]
 
@@ -93,7 +93,7 @@ class Lock:
         return lines
 
 
-@pytest.fixture(params=sparing([SEVENTH, EIGHTH]))
+@pytest.fixture(params=[SEVENTH, EIGHTH])
 def wiki(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Wiki]:
     project = Wiki(tmp_path, request.param)
     yield project

@@ -9,14 +9,10 @@ import re
 from functools import partial
 from typing import Any
 
-import pytest
-
 from demo.containers import HOST, Container, ContainerCluster
 from demo.traffic.haproxy_view import ask
 from demo.waiting import WaitedInVainError, ask_until
 from tests.e2e.visits import traffic, until_served
-
-pytestmark = pytest.mark.release
 
 OUTAGE_S = 60.0
 ARRIVED_WITHIN_S = 60.0

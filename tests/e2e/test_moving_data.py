@@ -15,7 +15,7 @@ from tests.e2e.laptop import PROJECTS, Laptop, base_images, connect_by_wireguard
 from tests.e2e.readme import containers, printed
 from tests.e2e.team import NOTES, SHOP, Team
 
-pytestmark = [needs_lab, pytest.mark.minutes, pytest.mark.release]
+pytestmark = [needs_lab, pytest.mark.minutes]
 
 MOVE, UPGRADE = "data.md#move-a-service-to-another-host", "data.md#upgrade-postgres"
 NOTES_FOLDER = "/var/lib/rosterctl/projects/notes/data/data"
@@ -82,6 +82,7 @@ def sql(shop, statement):
     return shop.run(f'exec db psql -U postgres -Atc "{statement}"').strip()
 
 
+@pytest.mark.release
 def test_postgres_is_upgraded_and_then_moved(team):
     shop = team.shop
     shop.edit("postgres:17", "postgres:15")
@@ -128,6 +129,7 @@ def upgrade(team):
     shop.paste(delete)
 
 
+@pytest.mark.release
 def test_site_moves_with_its_folder_after_a_cut_copy(team):
     """It also has an anonymous volume, and a single file that it has written."""
     web1, web2, notes = team.web1, team.web2, team.laptop.check_out("notes", "notes")

@@ -1,4 +1,4 @@
-"""The commands of docs/setups/by-hand.md under load: from the first release to this tree, and back.
+"""The commands of docs/setups/by-hand.md under load: from the first and the last release to this tree, and back.
 
 The paths are those of the test, and it restarts the daemon itself. `make compat` has the details of an upgrade.
 """
@@ -8,9 +8,11 @@ import re
 import subprocess
 import sys
 
+import pytest
+
 from rosterd import __version__
 from testbed.markdown import Page
-from tests.compat.releases import FIRST, Release, ShippedBalancer, install
+from tests.compat.releases import FIRST, LAST, Release, ShippedBalancer, install, sparing
 from tests.support.documented import commands_in
 from tests.support.packages import TREE, copied_tree
 
@@ -19,9 +21,10 @@ MAY_DIFFER = re.compile(r"^diff |rosterd plan")
 """Commands whose exit code 1 is a result."""
 
 
-def test_no_request_fails_in_an_upgrade_and_the_way_back(tmp_path_factory):
+@pytest.mark.parametrize("commit", sparing([FIRST, LAST]))
+def test_no_request_fails_in_an_upgrade_and_the_way_back(tmp_path_factory, commit):
     local, clone = tmp_path_factory.mktemp("local"), copied_tree(tmp_path_factory.mktemp("clone"))
-    old, link = install(FIRST, local / "lib" / "rosterd"), local / "bin" / "rosterd"
+    old, link = install(commit, local / "lib" / "rosterd"), local / "bin" / "rosterd"
     link.parent.mkdir()
     link.symlink_to(old.program[0])
     linked = Release(old.tree, (str(link),))
