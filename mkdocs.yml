@@ -27,10 +27,21 @@ markdown_extensions:
   - pymdownx.superfences
 
 nav:
-  - Quick start: README.md
-  - Contents: docs/README.md
-  - Guide:
+  - Start:
+      - Quick starts: README.md
+      - Contents: docs/README.md
       - Concepts: docs/guide/concepts.md
+      - Troubleshooting: docs/guide/troubleshooting.md
+  - HAProxy follows your Serf cluster:
+      - Tutorial: docs/guide/tutorial.md
+      - Coming from HAProxy: docs/setups/from-haproxy.md
+      - Debian packages: docs/setups/debian.md
+      - Manual installation: docs/setups/by-hand.md
+      - Container images: docs/setups/images.md
+      - Rolling restarts: docs/setups/rolling.md
+      - A shared address: docs/setups/shared-address.md
+      - Examples: examples/README.md
+  - Deploy a Compose project:
       - Sites: docs/guide/sites.md
       - HTTPS: docs/guide/https.md
       - Deploys: docs/guide/deploys.md
@@ -40,7 +51,10 @@ nav:
       - Daily work: docs/guide/monitoring.md
       - Backup and upgrade: docs/guide/backup.md
       - Moving data: docs/guide/data.md
-      - Troubleshooting: docs/guide/troubleshooting.md
+      - Without rosterctl:
+          - The shell scripts: docs/setups/scripts.md
+          - Sidecars: docs/setups/sidecars.md
+          - Swarm: docs/setups/swarm.md
   - Reference:
       - Commands: docs/reference/commands.md
       - Labels: docs/reference/labels.md
@@ -61,17 +75,6 @@ nav:
       - Exit codes: docs/reference/exit-codes.md
       - Long outages: docs/reference/outages.md
       - Limits: docs/reference/limits.md
-  - Other set-ups:
-      - The shell scripts: docs/setups/scripts.md
-      - Sidecars: docs/setups/sidecars.md
-      - Swarm: docs/setups/swarm.md
-      - Debian packages: docs/setups/debian.md
-      - Rolling restarts: docs/setups/rolling.md
-      - A shared address: docs/setups/shared-address.md
-      - Manual installation: docs/setups/by-hand.md
-      - Container images: docs/setups/images.md
-      - Coming from HAProxy: docs/setups/from-haproxy.md
-      - Examples: examples/README.md
   - Project:
       - Upgrade notes: docs/project/upgrade-notes.md
       - Changelog: CHANGELOG.md

@@ -1,4 +1,4 @@
-"""examples/own-config and examples/own-image: a custom template, stock Serf agents, and restarts of the balancer."""
+"""examples/own-config and examples/own-image: the first quick start, the tutorial, and restarts of the balancer."""
 
 import json
 import re
@@ -10,16 +10,23 @@ from compose import HOME
 from compose.containers.images import WHEELS
 from testbed.containers.hosts import run
 from testbed.containers.lab import needs_lab
-from testbed.markdown import Page
+from testbed.containers.quick_start import documented, documented_with, failed
 from testbed.polling import until
 from tests.e2e.readme import until_served
+from tests.e2e.tutorial import Reader
 from tools.dist import build_rosterd
 
 pytestmark = needs_lab
 
 EXAMPLE = HOME / "examples" / "own-config"
-START, LOOK_INSIDE, DRAIN = (block.text for block in Page(EXAMPLE / "README.md").blocks if block.language == "sh")
-BALANCER = "site-balancer-1"
+(START,) = documented("examples/own-config/README.md", "sh")
+LOOK_INSIDE = """
+docker compose exec balancer rosterd status
+docker compose exec balancer serf members
+docker compose exec balancer supervisorctl status
+"""
+PROJECT = "rosterd-example"
+BALANCER = f"{PROJECT}-balancer-1"
 TEMPLATE = "rosterd/haproxy.cfg.j2"
 
 
@@ -30,15 +37,28 @@ def build(folder):
 
 
 class Site:
-    """A copy of the example on a host of its own."""
+    """A host of its own for a copy of the example, which is in the folder `~/project`."""
 
-    def __init__(self, lab, balancer_image="rosterd-balancer"):
+    def __init__(self, lab, balancer_image="rosterd-balancer", project=PROJECT):
         self._lab = lab
-        self.host = lab.add("lb", {"rosterd-balancer": balancer_image, "site-web": build(EXAMPLE / "web")})
-        self._folder = shutil.copytree(EXAMPLE, self.host.home / "site")
+        self.host = lab.add("lb", {"rosterd-balancer": balancer_image, f"{project}-web": build(EXAMPLE / "web")})
+        self._folder = self.host.home / project
+
+    def copy_example(self):
+        shutil.copytree(EXAMPLE, self._folder)
 
     def run(self, script):
-        return self.host.run(f"set -e; cd site\n{script}")
+        return self._run_in(self._folder, script)
+
+    def run_in_clone(self, script):
+        """Run the commands with which a page copies the example. The fixture `images` has done their first line."""
+        clone = self.host.home / "clone"
+        shutil.copytree(EXAMPLE, clone / EXAMPLE.relative_to(HOME))
+        return self._run_in(clone, script.removeprefix("make images\n"))
+
+    def _run_in(self, folder, script):
+        plugins = 'DOCKER_CONFIG="${DOCKER_CONFIG:-$HOME/.docker}"'
+        return self.host.run(f"export {plugins} HOME={self.host.home} no_proxy=localhost; cd {folder}\n{script}")
 
     def edit(self, name, pattern, replacement):
         text, count = re.subn(pattern, replacement, (self._folder / name).read_text())
@@ -50,7 +70,8 @@ class Site:
 
     def log(self):
         """Return the balancer's log, of which each line must be JSON."""
-        return [json.loads(line) for line in self.run(f"docker logs {BALANCER} 2>&1").splitlines()]
+        lines = self.run(f"docker logs {self._folder.name}-balancer-1 2>&1").splitlines()
+        return [json.loads(line) for line in lines]
 
     def restart(self):
         self.run(f"docker restart {BALANCER}")
@@ -60,19 +81,44 @@ class Site:
         address = f"docker exec {BALANCER} hostname -i"
         before = self.run(address)
         self.run("docker compose rm --stop --force balancer")
-        self.run("docker run -d --network site_default site-web sleep 600; docker compose up -d balancer")
+        self.run(f"docker run -d --network {PROJECT}_default {PROJECT}-web sleep 600; docker compose up -d balancer")
         assert self.run(address) != before
 
 
-def test_example_serves_follows_edits_and_finds_its_nodes_after_restarts(lab):
+def test_tutorial_runs_as_printed_and_loses_no_request(lab):
+    site = Site(lab, project="rosterd-tutorial")
+    reader = Reader(site)
+    reader.follow("start-the-container")
+    reader.follow("join-a-node")
+    with lab.stranger.traffic(site.host.address) as responses:
+        reader.follow("follow-the-logs")
+        site.until_served(2)
+        reader.follow("edit-the-template")
+        reader.follow("ten-edits-become-one-reload")
+        reader.follow("break-the-template")
+        reader.follow("drain-a-node")
+    assert failed(responses) == []
+
+    log = site.log()
+    reloads = [line["lines_added"] for line in log if line["event"] == "proxy.reloaded"]
+    assert reloads == [[f"backend web: http-response set-header X-Edit {edit}"] for edit in (0, 10)]
+    assert sum(line.get("message") == "Reloading HAProxy" for line in log) == 2, "HAProxy's own count"
+
+    reader.follow("clean-up")
+    assert not reader.unread
+    assert not site.host.run("docker ps --all --quiet; docker volume ls --quiet")
+
+
+def test_quick_start_serves_follows_edits_and_finds_its_nodes_after_restarts(lab):
     site = Site(lab)
-    site.run(START)
+    node = site.run_in_clone(documented_with("README.md", "examples/own-config")).strip()
+    assert node in site.run("docker ps --quiet").split()
     site.until_served()
     until(lambda: "STARTING" not in site.run(f"docker exec {BALANCER} supervisorctl status"), "all programs")
-    assert site.run(LOOK_INSIDE.replace("| jq .", ">/dev/null")).count("role=web") == 3
+    assert site.run(LOOK_INSIDE).count("role=web") == 3
 
-    for command, nodes in zip(DRAIN.splitlines(), (2, 3), strict=True):
-        site.run(command)
+    for change, nodes in (("-set state=drain", 2), ("-delete state", 3)):
+        site.run(f"docker compose exec --index 1 web serf tags {change}")
         site.until_served(nodes)
     site.edit(TEMPLATE, "    default_backend", r"    http-request deny if { path /private }\n\g<0>")
     until(lambda: lab.stranger.get(site.host.address, "shop/private").status == 403, "the edit")
@@ -89,6 +135,7 @@ def test_example_serves_follows_edits_and_finds_its_nodes_after_restarts(lab):
 @pytest.mark.release  # tests/scenarios/test_agent_restart.py has the agent's part
 def test_balancer_without_a_key_is_found_at_its_address_and_else_names_the_remedy(lab):
     site = Site(lab)
+    site.copy_example()
     site.edit("compose.yaml", "/run/secrets/gossip_key", '""')
     site.edit("compose.yaml", r" -encrypt=.*|.*secrets:.*\n|  gossip_key:.*\n", "")
     site.run("docker compose up -d --scale web=3")
@@ -106,6 +153,7 @@ def test_balancer_without_a_key_is_found_at_its_address_and_else_names_the_remed
 
 def test_agent_on_another_machine_keeps_its_udp_gossip_with_a_new_container(lab):
     site, node = Site(lab), lab.add("node", {"web": build(EXAMPLE / "web")})
+    site.copy_example()
     make_key, check, _ = START.splitlines()
     key = site.run(f"{make_key}; cut -d= -f2- .env").strip()
     site.edit(".env", r"\Z", f"COMPOSE_FILE=compose.yaml:host-network.yaml\nADDRESS={site.host.address}\n")
@@ -126,12 +174,13 @@ def test_own_image_logs_json_and_starts_haproxy_once(lab, tmp_path):
     dockerfile = recipe / "Dockerfile"  # a container may not reach the package index
     dockerfile.write_text(dockerfile.read_text().replace("--find-links", "--no-index --find-links"))
     site = Site(lab, build(recipe))
+    site.copy_example()
     site.edit(TEMPLATE, "defaults\n", "defaults\n    log stdout len 12000 format raw local0\n")
     site.run(START)
     site.until_served()
     supervised = site.run(f"docker exec {BALANCER} cat /var/log/rosterd/supervisord.log")
     assert supervised.count("spawned: 'haproxy'") == 1
-    site.run(LOOK_INSIDE.replace("| jq .", ""))
+    site.run(LOOK_INSIDE)
     site.restart()
     site.until_served()
     log = site.log()

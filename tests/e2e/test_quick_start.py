@@ -15,11 +15,12 @@ import pytest
 from compose import HOME
 from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab, needs_lab
-from testbed.containers.quick_start import failed
+from testbed.containers.quick_start import documented, documented_with, failed
 from testbed.polling import until
 from tests.compat.releases import FIFTH
 from tests.e2e.https import SITE, certificate_authority, needs_pebble, until_certified
-from tests.e2e.readme import PYTHON, containers, until_served, write_project
+from tests.e2e.laptop import Checkout, Laptop
+from tests.e2e.readme import PYTHON, containers, until_served, usual_images, write_project
 from tests.e2e.stops import assert_balancer_lost_nothing
 
 pytestmark = needs_lab
@@ -37,6 +38,20 @@ def settings(web: Host) -> Iterator[Path]:
 
 def app(site: str, *labels: str) -> dict[str, object]:
     return {"image": "${IMAGE:-my-app}", "labels": [f"rosterd.hosts={site}", *labels]}
+
+
+def test_compose_quick_start_runs_as_printed(lab: Lab) -> None:
+    """The laptop has rosterctl already; test_package.py begins with a wheel."""
+    images = usual_images()
+    laptop = Laptop(lab, images)
+    web1 = laptop.add_host("web1", images)
+    (laptop.home / ".curlrc").write_text(f"resolve = web1:80:{web1.address}\nnoproxy = web1\nsilent\n")
+    shop = Checkout(laptop, laptop.home / "shop")
+    shop.write("Dockerfile", "FROM my-app\nENV VERSION=my-page\n")
+    shop.write("compose.yaml", *documented("README.md", "yaml"))
+    output = shop.paste("set -e\n" + documented_with("README.md", "rosterctl setup"))
+    assert re.search(r"^my-page ", output, re.MULTILINE)
+    assert re.search(r"shop-app\S* +healthy 1/1", output)
 
 
 def test_sites_are_added_beside_the_first_app(lab: Lab, web: Host) -> None:

@@ -57,6 +57,9 @@ FLOWS: Final[Mapping[str, Flow]] = {
     ),
 }
 
+TUTORIAL: Final = "docs/guide/tutorial.md"
+"""It is in no flow: tests/e2e/test_own_config.py runs all of its commands on a Docker host."""
+
 NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
     "takes minutes, and is a test of its own: CI runs it, or tests/examples/test_demo.py a part of it": (
         "make demo",
@@ -105,11 +108,8 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         'echo "GOSSIP_KEY=$(docker run --rm rosterd-balancer serf keygen)" >.env',
         "docker compose run --rm balancer rosterd check",
         "docker compose up -d --scale web=3",
-        "docker compose exec balancer serf members",
-        "docker compose exec balancer supervisorctl status",
-        "docker compose logs --no-log-prefix balancer | jq .",
-        "docker compose exec --index 1 web serf tags -set state=drain",
-        "docker compose exec --index 1 web serf tags -delete state",
+        "cp -r examples/own-config ~/rosterd-example && cd ~/rosterd-example",
+        "curl -fs --retry 30 --retry-delay 1 --retry-all-errors http://localhost/",
         "make dist",
         "install -Dt examples/own-image/wheels dist/rosterd-*.whl requirements/balancer.lock",
         "docker build -t my-balancer examples/own-image",
