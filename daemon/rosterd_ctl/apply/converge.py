@@ -26,6 +26,7 @@ from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.planning import checks
 from rosterd_ctl.planning.definitions import Definitions
+from rosterd_ctl.planning.failed_moves import open_moves
 from rosterd_ctl.planning.placement import placement_on
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.balancer import retire, serving
@@ -297,6 +298,7 @@ class Convergence:
         ended = self._ended_release(outcome, observed)
         self._tidy_up(ended, observed)
         self._records.amend(ended)  # at last, so that a command which dies has not ended its release
+        moves = open_moves(self._records.history, self._records.ledger)
         return Result(
             outcome=outcome,
             has_passed=self._has_passed,
@@ -308,6 +310,7 @@ class Convergence:
             earlier_faults=observed.faults(excused),
             errors=self._errors,
             migrations=[migration.fault for migration in migrations],
+            moving=[name for name, old_host, _ in moves if old_host in self._locks],
         )
 
     def _ended_release(self, outcome: Outcome, observed: Observation) -> Release:

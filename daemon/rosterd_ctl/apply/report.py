@@ -211,6 +211,17 @@ def _remedies(release: Release, result: Result) -> Iterator[str]:
     if result.setbacks.earlier_data and not result.has_passed:
         yield from _way_back_with_data(release, result.setbacks.earlier_data)
     yield _next_release(release, result)
+    if result.moving:
+        yield _way_out_of_move(result)
+
+
+def _way_out_of_move(result: Result) -> str:
+    """Return how to give up a failed move. The containers of a release that has passed have to go first."""
+    down = f"run {rosterctl('down', '--keep-names')}, " if result.has_passed else ""
+    return (
+        f"to give up the move of {_join(result.moving)} instead, {down}restore the old Compose file, "
+        f"and run {rosterctl('deploy')}, as in docs/guide/data.md"
+    )
 
 
 def _way_back_with_data(release: Release, snapshots: Sequence[EarlierData]) -> Iterator[str]:

@@ -57,3 +57,5 @@ class Result:
     """Why the convergence could not put a service right."""
     migrations: Sequence[Fault] = ()
     """Those that still run, each with the command that stops it."""
+    moving: Sequence[str] = ()
+    """The services whose move to another host can still be given up."""

@@ -44,18 +44,25 @@ def origins_after(history: History, ledger: Ledger, layout: Layout) -> dict[str,
     return {name: hosts for name, hosts in origins.items() if set(hosts) != set(layout.data_hosts.get(name, hosts))}
 
 
+def open_moves(history: History, ledger: Ledger) -> Iterator[tuple[str, str, str]]:
+    """Yield each service whose move no kept release has ended, with its old host and its new one."""
+    for name, origins in _open_origins(history, ledger).items():
+        present = set(history.layout.data_hosts.get(name, ()))
+        left, entered = set(origins) - present, present - set(origins)
+        if len(left) == len(entered) == 1:
+            yield name, left.pop(), entered.pop()
+
+
 def failed_moves(
     project: Project, urls: Sequence[str], hosts: Sequence[HostState], history: History, ledger: Ledger
 ) -> Iterator[FailedMove]:
     """Yield the moves from which there is a way back. `urls` are the project's hosts."""
     by_name, layout = {host.name: host for host in hosts}, history.layout
     live = {None, *(release.number for release in history.live_releases)}
-    for name, origins in _open_origins(history, ledger).items():
-        present = set(layout.data_hosts.get(name, ()))
-        left, entered = sorted(set(origins) - present), sorted(present - set(origins))
-        if name not in project.services or len(left) != 1 or len(entered) != 1 or left[0] not in by_name:
+    for name, old_host, new_host in open_moves(history, ledger):
+        if name not in project.services or old_host not in by_name:
             continue
-        service, old, new = project.services[name], by_name[left[0]], by_name.get(entered[0])
+        service, old, new = project.services[name], by_name[old_host], by_name.get(new_host)
         originals, containers = _places(old, service, layout), new.all_of(name) if new else []
         if _lacks_any(old, originals) or any(container.release in live for container in containers):
             continue
@@ -63,7 +70,7 @@ def failed_moves(
         yield FailedMove(
             service=name,
             old_host=old.name,
-            new_host=entered[0],
+            new_host=new_host,
             originals=originals,
             copies=copies,
             has_lost_copy=bool(new and copies and _lacks_any(new, copies)),

@@ -59,6 +59,7 @@ def fail_to_move(world, *, starts_db):
     command = world.deploy(copies_data=True, accidents=[] if starts_db else [Accident(has_container, world.cancel)])
     assert (command.exit_code, hosts_of(world, "db")) == (1, ["web2"] * starts_db), command.output
     world.build()
+    return command
 
 
 @pytest.mark.parametrize("copy", ["unchanged", "deleted", "changed", "in use", "out of reach"])
@@ -79,6 +80,16 @@ def test_old_file_returns_to_the_original_and_asks_only_if_the_copy_may_be_newer
     assert hosts_of(world, "db") == ["web1"]
     assert file_in(world.web1, "shop_db").read_text() == "original"
     assert world.web2.docker.has("shop_db") is (copy != "deleted")
+
+
+def test_only_a_failed_move_advises_how_to_give_it_up(world):
+    advice = fail_to_move(world, starts_db=True).output.partition("next:")[2]
+    assert "give up the move of db" in advice
+    assert "--keep-names" not in advice
+    succeed(world.deploy())
+    world.build(migrate=Behaviour.CRASHES)
+    later = world.deploy()
+    assert (later.exit_code, "give up" in later.output) == (1, False), later.output
 
 
 def test_rollback_gives_up_a_move(world):
