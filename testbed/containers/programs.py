@@ -37,6 +37,12 @@ def newest_client() -> Path:
         return conda.install("docker-cli", "29", "docker").parent
 
 
+def buildx() -> Path:
+    """Return the plugin `docker buildx` of Debian testing. Compose refuses the version that conda-forge's reports."""
+    files = ["usr/libexec/docker/cli-plugins/docker-buildx"]
+    return _from_debian("buildx-testing", "docker-buildx", "testing", files) / "docker-buildx"
+
+
 def oldest_compose() -> Path:
     """Return the oldest Compose 2 of conda-forge. Debian's 2.26 reads files with a much newer library."""
     with one_worker_at_a_time():

@@ -1,12 +1,15 @@
 """How `rosterctl` builds, with the real Compose and the machine's engine. No host is needed."""
 
 import secrets
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
+from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.builds import BUILDS
 from rosterd_ctl.project.checkout import OWN_ENGINE, Checkout, Selection
+from rosterd_ctl.remote.build_names import borrowed, own_suffix
 from rosterd_ctl.remote.engine import connect
 from rosterd_ctl.remote.images import is_for, opened
 from rosterd_ctl.remote.local_images import prepare
@@ -28,10 +31,11 @@ def local(tmp_path, monkeypatch):
             engine.untag(tag)
 
 
-def built_file(local, path):
-    checkout = Checkout(Selection(name=NAME))
+def built_file(local, path, kind=Checkout):
+    checkout = kind(Selection(name=NAME))
     _, config, _ = checkout.read()
-    images, ids = prepare(local, checkout, config, local.platform)
+    with own_suffix(local, NAME) as suffix:
+        images, ids = prepare(local, checkout, config, local.platform, suffix)
     with opened(local, ids[images["app"].fingerprint]) as container:
         return local.read(container, path)
 
@@ -55,12 +59,58 @@ def test_base_is_built_first_and_the_users_names_stay(local, capfd):
     assert "hush" not in capfd.readouterr().err
 
 
+class Overtaken(Checkout):
+    """A colleague builds another version on the same engine, just as this build of `app` ends."""
+
+    def build(self, due, *arguments):
+        has_worked = super().build(due, *arguments)
+        if due[0].service == "app":
+            Path("version").write_text("theirs")
+            with connect(OWN_ENGINE) as engine:
+                assert built_file(engine, "/version") == b"theirs"
+        return has_worked
+
+
+def test_each_of_two_runs_gets_its_own_build(local):
+    Path("compose.yaml").write_text("services: {app: {build: .}}")
+    Path("Dockerfile").write_text("FROM scratch\nCOPY version /\n")
+    Path("version").write_text("ours")
+    assert built_file(local, "/version", Overtaken) == b"ours"
+
+
+def test_build_is_refused_if_another_run_has_replaced_its_base(local):
+    Path("compose.yaml").write_text("services: {app: {build: .}, base: {build: {context: ., dockerfile: base}}}")
+    Path("base").write_text("FROM scratch\nCOPY version /\n")
+    Path("Dockerfile").write_text(f"FROM {NAME}-base\nCMD app\n")
+    Path("version").write_text("released")
+    run("docker", "compose", "-p", NAME, "build", "base")
+    Path("version").write_text("ours")
+    with pytest.raises(Refused, match="another run"):
+        built_file(local, "/version", Overtaken)
+
+
+@pytest.mark.parametrize("order_of_ends", [(0, 1), (1, 0)])
+def test_image_gets_its_name_back_from_two_runs_that_overlap(local, order_of_ends):
+    name, builds = f"{NAME}-base", [f"{BUILDS}:{NAME}.base.{number}" for number in range(2)]
+    for tag in (name, *builds):
+        Path("Dockerfile").write_text(f"FROM scratch\nLABEL name={tag}\n")
+        run("docker", "build", "--tag", tag, ".")
+    original, runs = local.image(name)["Id"], [ExitStack(), ExitStack()]
+    for stack, build in zip(runs, builds, strict=True):
+        stack.enter_context(borrowed(local, name, build))
+        local.tag(build, name)
+    for number in order_of_ends:
+        runs[number].close()
+    assert local.image(original)["RepoTags"] == [f"{name}:latest"]
+
+
 def test_default_platform_reaches_neither_a_build_nor_a_host(local, monkeypatch):
     monkeypatch.setenv("DOCKER_DEFAULT_PLATFORM", "linux/s390x")
     Path("compose.yaml").write_text("services: {app: {build: .}}")
     Path("Dockerfile").write_text("FROM scratch\nCOPY Dockerfile /\n")
     assert built_file(local, "/Dockerfile")
-    assert is_for(local.image(f"{BUILDS}:{NAME}.app"), local.platform)
+    (built,) = local.api.images(f"{BUILDS}:{NAME}.app.*")
+    assert is_for(local.image(built["Id"]), local.platform)
     with connect(OWN_ENGINE) as host:
         assert "DOCKER_DEFAULT_PLATFORM" not in host.environ
 

@@ -85,6 +85,7 @@ def build(local: Engine, supply: Supply) -> Supply:
     command.append("--renew" if supply.rebuild else "--no-update")
     command += [name.removeprefix("rosterd-") for name in supply.to_build]
     environ = os.environ | {"DOCKER_DEFAULT_PLATFORM": supply.platform, "ROSTERD_VERSION": "dev"}
+    environ |= local.build_variables
     with tempfile.TemporaryDirectory(prefix="rosterd-images-") as tree:
         image_sources.unpack(_sources(), Path(tree))
         if run_process(command, environ, cwd=tree, stdout=sys.stderr).returncode:
@@ -122,7 +123,7 @@ def _offer(local: Engine, name: str, platform: str, *, rebuild: bool) -> Build:
             raise Refused(f"--rebuild cannot build {chosen}, which {variable} names: build it yourself, or unset that")
         image = local.image(chosen)
         if image is None or not images.is_for(image, platform):
-            raise Refused(f"this machine has no image {chosen} for {platform}: see {variable}")
+            raise Refused(f"{local.title} has no image {chosen} for {platform}: see {variable}")
         return replace(_build_of(image), is_named=True)
     found = (local.image(name), local.image(f"{name}:{_TAG}"))
     present = [_build_of(image) for image in found if image and images.is_for(image, platform)]

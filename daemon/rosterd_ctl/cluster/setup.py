@@ -20,8 +20,9 @@ from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.checkout import Checkout, Targets
 from rosterd_ctl.remote import images
-from rosterd_ctl.remote.engine import Engine, connect
+from rosterd_ctl.remote.engine import Engine, connect_local
 from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host, connect_all, find_balancer, member_at
+from rosterd_ctl.remote.logins import Logins
 from rosterd_node.hosts import config
 from rosterd_node.tags import NAME
 
@@ -44,8 +45,9 @@ def setup(
     projects = _projects_to_open(targets, opened)
     files = settings.read_folder(checkout.folder / settings.LOCAL)
     with contextlib.ExitStack() as stack:
-        engines = connect_all(targets.urls, stack)
-        local = stack.enter_context(connect(""))
+        logins = Logins(stack)
+        engines = connect_all(targets.urls, stack, logins)
+        local = connect_local(stack, logins)
         for url, engine in engines.items():
             lock.require_free(plan.title_of(url), engine)
         run = _Setup(local, engines, targets, files, projects)

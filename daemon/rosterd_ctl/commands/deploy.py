@@ -17,7 +17,7 @@ from rosterd_ctl.project.checkout import NAME_VARIABLE, Checkout
 from rosterd_ctl.project.extension import misplaced_keys
 from rosterd_ctl.project.model import Project
 from rosterd_ctl.project.sources import Sources
-from rosterd_ctl.remote import local_images
+from rosterd_ctl.remote import build_names, local_images
 from rosterd_ctl.remote.hosts import platform_of
 from rosterd_ctl.remote.running import PROJECT, HostState
 from rosterd_ctl.state.history import History
@@ -36,16 +36,26 @@ def deploy(
     if targets.dotted_keys and not session.survey().history.live_releases:  # no script relies on this file yet
         raise Refused("nothing was changed: correct the keys above")
     sources = Sources(config, reading.written, checkout.variable)
+    _ = session.context  # a missing host or balancer is reported before a missing engine
+    with build_names.own_suffix(session.local_engine, session.project) as suffix:
+        request = _build_request(session, checkout, reading, sources, suffix)
+        request = replace(request, named=named, runs_migrations=not skips_migrations)
+        release_version(session, request, checkout.commit(), allows_new_data=allows_new_data, copies_data=copies_data)
+
+
+def _build_request(session: Session, checkout: Checkout, reading: Reading, sources: Sources, suffix: str) -> Request:
+    """Build the images under names with this suffix, and return the request to release them all."""
+    targets, config = session.chosen.targets, reading.config
     artifacts = session.artifacts
     engines = [host.engine for host in session.hosts if host.url in (*targets.hosts, *targets.others)]
     with session.reading_ahead():
         unpulled = local_images.unpulled(artifacts.local(), config)
-        built, artifacts.built = local_images.prepare(artifacts.local(), checkout, config, platform_of(engines))
+        built, artifacts.built = local_images.prepare(artifacts.local(), checkout, config, platform_of(engines), suffix)
     seen = session.survey()
 
     project = resolve_project(artifacts, seen, built, sources, checkout.folder)
     doubts = _doubts(checkout, seen.history)
-    request = Request(project, targets.hosts, named, runs_migrations=not skips_migrations, doubts=doubts)
+    request = Request(project, targets.hosts, doubts=doubts)
     request = replace(request, listed_data=targets.data, warnings=list(misplaced_keys(reading.written)))
     off_profile = checkout.inactive_definitions({*config["services"], *config.get(SCALED_TO_ZERO, ())})
     request = replace(request, unpulled=unpulled, off_profile=off_profile)
@@ -56,7 +66,7 @@ def deploy(
         request = replace(request, config_hashes=checkout.config_hashes())
     if _has_unused_resources(seen.states, project):
         request = replace(request, unused_external=checkout.external(project.name))
-    release_version(session, request, checkout.commit(), allows_new_data=allows_new_data, copies_data=copies_data)
+    return request
 
 
 def _read_with_own_name(session: Session) -> tuple[Checkout, Reading]:

@@ -30,8 +30,7 @@ from rosterd_ctl.commands.project import ChosenProject
 from rosterd_ctl.console import confirm, print_message
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.jobs import in_background, in_parallel
-from rosterd_ctl.project.checkout import OWN_ENGINE
-from rosterd_ctl.remote.engine import FAILURES, Engine, connect
+from rosterd_ctl.remote.engine import FAILURES, Engine, connect_local
 from rosterd_ctl.remote.hosts import Host, find_balancer, members
 from rosterd_ctl.remote.lock import Lock, locked
 from rosterd_ctl.remote.logins import Logins
@@ -64,7 +63,7 @@ def open_session(needs: Needs, chosen: ChosenProject, options: Options, logins: 
     with contextlib.ExitStack() as stack:
         connections = Connections(
             to_hosts=lambda urls: members(urls, stack, logins),
-            to_local_engine=lambda: stack.enter_context(connect(OWN_ENGINE)),
+            to_local_engine=lambda: connect_local(stack, logins),
             log_in=logins.open,
         )
         yield Session(needs, chosen, options, connections)

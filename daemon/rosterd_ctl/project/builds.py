@@ -30,8 +30,8 @@ class Build:
 class Builds:
     """The builds of a project. `rounds` run one after the other, so that a base is built before what is built on it."""
 
-    def __init__(self, config: Document, platform: str) -> None:
-        self.of_service = {build.service: build for build in _builds_in(config, platform)}
+    def __init__(self, config: Document, platform: str, suffix: str = "") -> None:
+        self.of_service = {build.service: build for build in _builds_in(config, platform, suffix)}
         self.of_image: dict[str, Build] = {}
         for service, build in self.of_service.items():
             self.of_image.setdefault(image_of(config, service), self._first_like(build))
@@ -73,6 +73,11 @@ class Builds:
             if _short(image) in named and base is not build:
                 self.bases.add(image)
                 yield base
+
+
+def build_tag(config: Document, service: str, suffix: str) -> str:
+    """Return the name under which the run with this suffix builds a service's image."""
+    return f"{BUILDS}:{config['name']}.{service}{suffix}"
 
 
 def image_of(config: Document, service: str) -> str:
@@ -127,8 +132,8 @@ def _all_services(config: Document) -> Document:
     return {**config["services"], **config.get(SCALED_TO_ZERO, {})}
 
 
-def _builds_in(config: Document, platform: str) -> Iterator[Build]:
+def _builds_in(config: Document, platform: str, suffix: str) -> Iterator[Build]:
     for name, service in _all_services(config).items():
         if "build" in service:
             options = {key: value for key, value in service["build"].items() if key not in ("tags", "platforms")}
-            yield Build(name, f"{BUILDS}:{config['name']}.{name}", service.get("platform", platform), options)
+            yield Build(name, build_tag(config, name, suffix), service.get("platform", platform), options)

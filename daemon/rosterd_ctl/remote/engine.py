@@ -102,6 +102,20 @@ class Engine:
     def platform(self) -> str:
         return f"linux/{self.api.version()['Arch']}"
 
+    @property
+    def title(self) -> str:
+        return _title(self.url)
+
+    @property
+    def build_variables(self) -> dict[str, str]:
+        """What a build adds to the user's variables, so that it uses our login rather than several of its own.
+
+        Without ssh, or with a builder that the user has named, the context stays, since a builder may belong to it.
+        """
+        if not self.url.startswith("ssh://") or self.environ.get("BUILDX_BUILDER"):
+            return {}
+        return {"DOCKER_HOST": self.environ["DOCKER_HOST"], "DOCKER_CONTEXT": "", "DOCKER_TLS_VERIFY": ""}
+
     def now(self) -> float:
         """Return the time by the host's own clock."""
         return datetime.fromisoformat(self.api.info()["SystemTime"]).timestamp()
@@ -190,7 +204,7 @@ class Engine:
         return exit_code, bytes(output), bytes(errors)
 
     def new_exec(self, container: str, command: Sequence[str], settings: Settings, *, has_input: bool) -> Exec:
-        return Exec(self.api, _title(self.url), container, command, settings, has_input=has_input)
+        return Exec(self.api, self.title, container, command, settings, has_input=has_input)
 
     def converse(self, container: str, command: Sequence[str]) -> Conversation:
         """Start a command in a container, to exchange lines with it."""
@@ -240,6 +254,17 @@ def connect(url: str) -> Iterator[Engine]:
     """Connect to a URL, to a context by its name, or without either to the engine that `docker` uses."""
     with contextlib.ExitStack() as stack, connect_with(url, Logins(stack).take(url)) as engine:
         yield engine
+
+
+def connect_local(stack: contextlib.ExitStack, logins: Logins) -> Engine:
+    """Connect to the engine that builds, which is the one that `docker` uses. Raises Refused."""
+    url, environ = logins.take_local()
+    try:
+        return stack.enter_context(connect_with(url, environ))
+    except Refused as error:
+        if url:
+            raise
+        raise Refused(f"{error}\nTo build on a host instead, set DOCKER_HOST=ssh://HOST") from None
 
 
 @contextlib.contextmanager

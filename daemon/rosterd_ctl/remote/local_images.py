@@ -1,41 +1,37 @@
-"""Builds or pulls the images of a project on this machine, for the hosts' processor."""
+"""Builds or pulls the images of a project for the hosts' processor, on the engine that `docker` uses."""
 
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import os
 import posixpath
 import sys
-from collections.abc import Iterator, Sequence
-from typing import Final
+from collections.abc import Sequence
 
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import run, run_process
-from rosterd_ctl.project.builds import BUILD_VARIABLES, BUILDS, Build, Builds, image_of
+from rosterd_ctl.project.builds import BUILD_VARIABLES, Build, Builds, build_tag, image_of
 from rosterd_ctl.project.checkout import Checkout
 from rosterd_ctl.project.model import Document, Image
 from rosterd_ctl.project.upstreams import parse_upstreams
+from rosterd_ctl.remote.build_names import borrowed, has_name
 from rosterd_ctl.remote.engine import Engine, files_in
 from rosterd_ctl.remote.images import date_of, fingerprint_of, is_for, labels_of, opened
 from rosterd_node.registrar.containers import exposed_ports
 
-ASIDE: Final = "rosterd.invalid/aside"
-"""Keeps an image of the user while a build borrows its name."""
-
 
 def prepare(
-    local: Engine, checkout: Checkout, config: Document, platform: str
+    local: Engine, checkout: Checkout, config: Document, platform: str, suffix: str = ""
 ) -> tuple[dict[str, Image], dict[str, str]]:
     """Return the image of each service, and the local id for each fingerprint. Raises Refused."""
     services = config["services"]
-    builds = Builds(config, platform)
+    builds = Builds(config, platform, suffix)
     names = {service: image_of(config, service) for service in services}
     references = {name: build.tag for name, build in builds.of_image.items()}
     for service, name in names.items():
         if name not in references:
-            references[name] = _fetch(local, config, service, platform)
+            references[name] = _fetch(local, config, service, platform, suffix)
     _build(local, checkout, config, builds)
 
     built = {name for service, name in names.items() if "build" in services[service]}
@@ -56,15 +52,21 @@ def _build(local: Engine, checkout: Checkout, config: Document, builds: Builds) 
 
     A Dockerfile finds another service's image by its usual name, so a new base has that name meanwhile.
     """
+    bases: dict[str, str] = {}
     with contextlib.ExitStack() as names:
         for due in builds.rounds:
-            if not checkout.build(due, builds.of_service.values(), _secret_variables(checkout, config, due)):
+            variables = _secret_variables(checkout, config, due) | local.build_variables
+            if not checkout.build(due, builds.of_service.values(), variables):
                 raise Refused(f"the build has failed, and nothing was changed{_advice_on_buildx()}")
+            for name, tag in bases.items():
+                if not has_name(local, tag, name):
+                    raise Refused(f"another run has replaced the base image {name} during this build: deploy again")
             _warn_of_other_processor(local, due)
             for name in builds.bases:
                 if builds.of_image[name] in due:
-                    names.enter_context(_borrowed(local, name))
-                    local.tag(builds.of_image[name].tag, name)
+                    bases[name] = builds.of_image[name].tag
+                    names.enter_context(borrowed(local, name, bases[name]))
+                    local.tag(bases[name], name)
 
 
 def _warn_of_other_processor(local: Engine, builds: Sequence[Build]) -> None:
@@ -98,21 +100,6 @@ def _secret_variables(checkout: Checkout, config: Document, builds: Sequence[Bui
     return variables
 
 
-@contextlib.contextmanager
-def _borrowed(local: Engine, name: str) -> Iterator[None]:
-    """Let the block give a name to another image, and then give it back to the image that has it now."""
-    aside = f"{ASIDE}:{hashlib.sha256(name.encode()).hexdigest()[:16]}"
-    is_taken = local.image(name) is not None
-    if is_taken:
-        local.tag(name, aside)
-    try:
-        yield
-    finally:
-        if is_taken:
-            local.tag(aside, name)
-        local.untag(aside if is_taken else name)
-
-
 def _has_buildx() -> bool:
     return run(["docker", "buildx", "version"]).returncode == 0
 
@@ -142,7 +129,7 @@ def unpulled(local: Engine, config: Document) -> list[str]:
     return services
 
 
-def _fetch(local: Engine, config: Document, service: str, platform: str) -> str:
+def _fetch(local: Engine, config: Document, service: str, platform: str, suffix: str) -> str:
     """Pull the image of a service if need be, and return a reference to it."""
     written = config["services"][service]
     name = str(written.get("image", ""))
@@ -151,19 +138,19 @@ def _fetch(local: Engine, config: Document, service: str, platform: str) -> str:
     if not name:
         raise Refused(f"{service} has neither `image` nor `build`: put it into a profile that is not released")
     needs_pull = local.image(name) is None or policy == "always"
-    if needs_pull and (policy == "never" or not _pull(name, platform)):
-        raise Refused(f"this machine has no image {name}, and cannot pull it: build it here, or run `docker login`")
+    if needs_pull and (policy == "never" or not _pull(local, name, platform)):
+        raise Refused(f"{local.title} has no image {name}, and cannot pull it: build it, or run `docker login`")
     if is_for(local.inspect_image(name), platform):
         return name
-    tag = f"{BUILDS}:{config['name']}.{service}"
+    tag = build_tag(config, service, suffix)
     _copy_for(local, name, platform, tag)
     return tag
 
 
-def _pull(name: str, platform: str) -> bool:
+def _pull(local: Engine, name: str, platform: str) -> bool:
     """Pull an image with its progress shown, and return whether that has worked."""
     command = ["docker", "pull", f"--platform={platform}", "--", name]
-    return run_process(command, stdout=sys.stderr).returncode == 0
+    return run_process(command, os.environ | local.build_variables, stdout=sys.stderr).returncode == 0
 
 
 def _copy_for(local: Engine, name: str, platform: str, tag: str) -> None:
@@ -171,17 +158,17 @@ def _copy_for(local: Engine, name: str, platform: str, tag: str) -> None:
     if _has_buildx():
         build = ["docker", "build", f"--platform={platform}", f"--tag={tag}", "-"]
         dockerfile = f"FROM {name}\n".encode()
-        environ = os.environ | BUILD_VARIABLES | {"DOCKER_BUILDKIT": "1"}
+        environ = os.environ | BUILD_VARIABLES | local.build_variables | {"DOCKER_BUILDKIT": "1"}
         has_copy = run_process(build, environ, input=dockerfile, stdout=sys.stderr).returncode == 0
     elif "@" in name:  # a digest cannot be given back
         has_copy = False
     else:
-        with _borrowed(local, name):
-            has_copy = _pull(name, platform)
+        with borrowed(local, name, tag):
+            has_copy = _pull(local, name, platform)
             local.tag(name, tag)
     if not has_copy or not is_for(local.inspect_image(tag), platform):
         raise Refused(
-            f"this machine has {name} for another processor, and cannot get it for {platform} too: run "
+            f"{local.title} has {name} for another processor, and cannot get it for {platform} too: run "
             f"`docker image rm {name}`, so that it is pulled anew, or build it with "
             f"`--platform {platform}`{_advice_on_buildx()}"
         )

@@ -29,6 +29,8 @@ class Logins:
     def __init__(self, stack: contextlib.ExitStack) -> None:
         self._stack = stack
         self._results: dict[str, dict[str, str] | Refused] = {}
+        self._tunnels: dict[str, dict[str, str]] = {}
+        """The variables of each login so far, by its ssh URL."""
 
     def open(self, urls: Sequence[str], *, needs_all: bool = False) -> None:
         """Log in to those of these hosts that have no result yet. A refusal is raised only by `take`.
@@ -53,6 +55,14 @@ class Logins:
             raise result
         return result
 
+    def take_local(self) -> tuple[str, dict[str, str]]:
+        """Return the ssh URL, if any, and the variables of the engine that `docker` uses. It shares a host's login."""
+        environ = _environ_for("")
+        url = environ["DOCKER_HOST"]
+        if not url.startswith("ssh://"):
+            return "", environ
+        return url, self._tunnels.get(url) or self.take(url)
+
     @contextlib.contextmanager
     def _restoring_if_interrupted(self, modes: _Modes | None) -> Iterator[None]:
         """If the block fails, restore the terminal once its logins have ended. A prompt has turned the echo off."""
@@ -69,7 +79,9 @@ class Logins:
         def finish(url: str) -> None:
             try:
                 if url in started:
+                    ssh_url = environs[url]["DOCKER_HOST"]
                     environs[url]["DOCKER_HOST"] = f"unix://{started[url].engine_socket()}"
+                    self._tunnels[ssh_url] = environs[url]
                 self._results[url] = environs[url]
             except Refused as error:
                 self._results[url] = error

@@ -86,6 +86,8 @@ class Artifacts:
         services = [service for release in history.releases for service in release.services.values()]
         fingerprints = {service.image.fingerprint for service in services}
         for lock in locks:
+            # Someone may have built on this host. That name goes first, so that an image in use keeps the release's.
+            self._untag_others(lock.host.engine, SENT_IMAGES, fingerprints)
             self._untag_others(lock.host.engine, RELEASE_IMAGES, fingerprints)
             lock.prune_shipped({mount.digest for service in services for mount in service.mounts})
         if self.built:

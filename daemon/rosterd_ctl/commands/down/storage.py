@@ -76,7 +76,9 @@ def untag_local_images(project: str) -> None:
 
 def _images_of(engine: Engine, project: str, history: History) -> list[str]:
     """Return the project's tags on an engine. A built image also has the name that plain Compose would look for."""
-    tags = _tags_in(RELEASE_IMAGES, engine, project)
+    tags = []
+    for repository in (BUILDS, SENT_IMAGES, RELEASE_IMAGES):  # a host that has built has all three
+        tags += _tags_in(repository, engine, project)
     names = {name for tag in tags for name in (engine.image(tag) or {}).get("RepoTags", ())}
     services = (service for release in history.releases for service in release.services.values())
     built = {service.image.name for service in services if service.image.is_built}
