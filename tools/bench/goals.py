@@ -54,6 +54,10 @@ def _beside_peers(work: str, ours: Cell, limit: float, *peers: str) -> Goal:
     return Goal(work, ours, limit, " or ".join(peers), tuple(ours._replace(contender=peer) for peer in peers))
 
 
+def _beside_small_plan(work: str, plan: str) -> Goal:
+    return Goal(work, Cell("plan", f"{plan}_200_cpu_s"), 30, "20 services", (Cell("plan", f"{plan}_20_cpu_s"),))
+
+
 GOALS: Final = (
     _beside_peers("50 servers return, with requests waiting", Cell("burst", "p50_s"), 1.5, "nginx"),
     _beside_peers("`rosterctl exec`", Cell("deploy", "exec_p50_s"), 1.5, "compose"),
@@ -64,6 +68,8 @@ GOALS: Final = (
         "a small image",
         (Cell("deploy", "on_host_p50_s"),),
     ),
+    _beside_small_plan("a first plan of 200 services", "first"),
+    _beside_small_plan("a later plan of 200 services", "later"),
     _beside_peers("an edit of the template", Cell("template", "edit_p50_s"), 4.1, "handlers"),
     Goal(
         "requests a second on one core",

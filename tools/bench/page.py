@@ -59,6 +59,16 @@ COMPARISONS: Final = (
         ),
     ),
     Comparison(
+        "Large projects",
+        "This is the CPU time in which `rosterctl` plans a release. Each service depends on three others.",
+        (
+            ("the first plan of 20 services", "plan", "first_20_cpu_s"),
+            ("the first plan of 200 services", "plan", "first_200_cpu_s"),
+            ("a later plan of 20 services", "plan", "later_20_cpu_s"),
+            ("a later plan of 200 services", "plan", "later_200_cpu_s"),
+        ),
+    ),
+    Comparison(
         "Failed requests while containers change",
         "Each row is one change to an application that is serving requests. Traefik has no deploy command.",
         (
