@@ -161,6 +161,11 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterctl rollback",
         "rosterctl passwd rosterd/users ada",
     ),
+    "needs Docker hosts with sshd; tests/e2e/test_remote_builds.py has them": (
+        "DOCKER_HOST=ssh://web1 rosterctl deploy",
+        "docker context create web1 --docker host=ssh://web1",
+        "DOCKER_CONTEXT=web1 rosterctl deploy",
+    ),
     "needs Docker hosts with sshd; tests/e2e/test_upgrade.py does the same": (
         "(umask 077 && rosterctl backup >~/rosterd.new && mv ~/rosterd.new ~/rosterd.tar.gz)",
         "rosterctl keys rotate --keyring /run/node/keyring",
