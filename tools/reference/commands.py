@@ -44,7 +44,7 @@ If the project has several hosts, name one with `--on`. `backup` and `token` fin
 {host_options}
 ## Without rosterctl
 
-In the other set-ups, the balancer's commands begin with `rosterd`, and `--settings FILE` names the settings.
+Without `rosterctl`, the balancer's commands begin with `rosterd`, and `--settings FILE` names the settings.
 `man rosterd` also describes {of_daemon_alone}.
 """
 
