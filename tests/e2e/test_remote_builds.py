@@ -88,6 +88,17 @@ def test_second_host_gets_the_image_of_the_first(office):
     assert containers(office.web2, "blog")
 
 
+def test_chosen_builder_is_not_replaced_by_that_of_the_host(office):
+    """The lab has no image of BuildKit, so the chosen builder shows by its failure."""
+    variables = office.client(has_buildx=True)
+    variables |= {"DOCKER_HOST": "ssh://web1", "BUILDX_CONFIG": str(office.laptop.home / "builders")}
+    office.laptop.host.run("docker buildx create --use --driver-opt image=localhost:1/own-builder", variables)
+    office.project("wiki", ["ssh://web1"])
+    done = office.laptop.host.attempt("cd wiki; rosterctl deploy --dry-run", variables)
+    assert done.returncode == 2
+    assert "own-builder" in done.stderr
+
+
 def test_releases_export_nothing_can_be_rolled_back_and_leave_nothing(office):
     web1, shop = office.web1, office.project("shop", ["ssh://web1"])
     foreign, began_at = images_of(web1), time.time()

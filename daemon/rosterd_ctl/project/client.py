@@ -1,4 +1,4 @@
-"""The configuration of Docker's client on this machine, whose proxy it would give to every new container."""
+"""The configuration of Docker's client on this machine: its builders, and the proxy that it gives to containers."""
 
 from __future__ import annotations
 
@@ -10,6 +10,12 @@ from typing import Final
 from rosterd_ctl.project.model import Document
 
 _FILE: Final = "config.json"
+
+
+def has_own_builder(environ: Mapping[str, str]) -> bool:
+    """Return whether the user has named a builder, or has made one with `docker buildx create`."""
+    store = Path(environ.get("BUILDX_CONFIG") or _folder(environ) / "buildx")
+    return bool(environ.get("BUILDX_BUILDER")) or any(store.glob("instances/*"))
 
 
 def has_proxy(environ: Mapping[str, str]) -> bool:

@@ -27,7 +27,7 @@ from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError, LocalFault, Refused
 from rosterd_ctl.hints import docker_on
 from rosterd_ctl.jobs import run_process
-from rosterd_ctl.project import compose
+from rosterd_ctl.project import client, compose
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.conversation import Conversation, Program
 from rosterd_ctl.remote.execs import STDOUT, Exec, Settings
@@ -110,9 +110,9 @@ class Engine:
     def build_variables(self) -> dict[str, str]:
         """What a build adds to the user's variables, so that it uses our login rather than several of its own.
 
-        Without ssh, or with a builder that the user has named, the context stays, since a builder may belong to it.
+        A user with builders of their own keeps the engine's URL, by which buildx remembers the chosen one.
         """
-        if not self.url.startswith("ssh://") or self.environ.get("BUILDX_BUILDER"):
+        if not self.url.startswith("ssh://") or client.has_own_builder(self.environ):
             return {}
         return {"DOCKER_HOST": self.environ["DOCKER_HOST"], "DOCKER_CONTEXT": "", "DOCKER_TLS_VERIFY": ""}
 
