@@ -55,6 +55,8 @@ class Engine(BaseHTTPRequestHandler):
             body = member_archive()
         elif self.path.endswith(("rosterd-agent/json", "rosterd-balancer/json")):
             body = json.dumps({"Image": "registrar", "State": {"Running": True}}).encode()
+        elif self.path.endswith("/info"):
+            body = json.dumps({"SystemTime": "2026-01-01T00:00:00Z"}).encode()
         elif not self.path.endswith("/version"):
             status, body = 500, b'{"message": "the stand-in ends here"}'
         self.send_response(status)
