@@ -507,13 +507,19 @@ def recent_figures(series: schema.ServiceTraffic | None, slot_s: int, *, is_tcp:
 # --- the balancer -----------------------------------------------------------------------------------------------
 
 
+def _last_attempt(last: schema.LastReload | None) -> str:
+    if last is None:
+        return ""
+    outcome = " (not applied)" if last["error"] else ""
+    return f", last {duration(last['age_s'])} ago{outcome}"
+
+
 def details_of(status: schema.Facts) -> Iterator[tuple[str, str]]:
     """Yield the state of the balancer's own parts, each with a title."""
     agent, proxy, last = status["agent"], status["haproxy"], status["last_reload"]
     yield "HAProxy", _connection(proxy, f"version {proxy['version']}, pid {proxy['pid']}")
     yield from (("Old worker", _old_worker(worker)) for worker in proxy.get("old_workers") or ())
-    ago = f", last {duration(last['age_s'])} ago" if last else ""
-    yield "Reloads", f"{status['reloads']} done, {status['reloads_failed']} failed{ago}"
+    yield "Reloads", f"{status['reloads']} done, {status['reloads_failed']} failed{_last_attempt(last)}"
     yield "Config", _configuration(status)
     if certificates := _certificates(status):
         yield "HTTPS", certificates

@@ -307,3 +307,9 @@ def test_page_with_some_of_the_servers_has_the_verdict_of_all() -> None:
     assert (shown.up, shown.more) == ("990/1000", 995)
     (trouble,) = shown_in(status)
     assert trouble.text.startswith("at least 5 servers of nodes: ")
+
+
+@pytest.mark.parametrize(("error", "ending"), [("", "2 s ago"), ("unknown keyword", "2 s ago (not applied)")])
+def test_rejected_attempt_is_not_shown_as_a_reload(error: str, ending: str) -> None:
+    status = quiet() | {"last_reload": {"age_s": 2, "reasons": [], "error": error}}
+    assert dict(details_of(status))["Reloads"].endswith(ending)
