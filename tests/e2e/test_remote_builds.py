@@ -88,6 +88,13 @@ def test_second_host_gets_the_image_of_the_first(office):
     assert containers(office.web2, "blog")
 
 
+def test_misspelt_context_is_named(office):
+    office.project("wiki", ["ssh://web1"])
+    done = office.laptop.host.attempt("cd wiki; DOCKER_CONTEXT=wbe1 rosterctl deploy")
+    assert done.returncode == 2
+    assert "wbe1" in done.stderr
+
+
 def test_chosen_builder_is_not_replaced_by_that_of_the_host(office):
     """The lab has no image of BuildKit, so the chosen builder shows by its failure."""
     variables = office.client(has_buildx=True)

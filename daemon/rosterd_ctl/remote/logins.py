@@ -129,6 +129,8 @@ def _variables_of_context(name: str) -> dict[str, str]:
     """Return the variables that lead to a context's engine. An empty name means the current context."""
     names = [name] if name else []
     found = run(["docker", "context", "inspect", "--", *names])
+    if found.returncode and not name:
+        raise Refused(f"{found.stderr.strip()}\nCorrect DOCKER_CONTEXT, or choose a context with `docker context use`")
     if found.returncode:
         raise Refused(f"{name} is no host: write ssh://{name}, or the name of a Docker context")
     (context,) = json.loads(found.stdout)

@@ -34,7 +34,12 @@ COMMON_OPTIONS = [option.opts[-1] for option in app.params if option.name != "ve
 OTHER_HOST = ("--file", "--env-file", "--profile", "--on")
 """With the values of this test, each of these leads to the host `other`."""
 DOCKER = """#!/bin/sh
-case "$*" in compose*config*) ;; *) echo "$DOCKER_HOST $*" >>"$STAND_IN/calls"; exit 1 ;; esac
+context='[{"Endpoints": {"docker": {"Host": "%s"}}, "Storage": {"TLSPath": "/none"}}]'
+case "$*" in
+  compose*config*) ;;
+  "context inspect --") printf "$context" "$DOCKER_HOST"; exit ;;
+  *) echo "$DOCKER_HOST $*" >>"$STAND_IN/calls"; exit 1 ;;
+esac
 name=shop host=usual
 for word; do
   case $word in
