@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -89,6 +90,8 @@ class Watcher:
         self._observer: BaseObserver | None = None
         self._handler: _Handler | None = None
         self._watches: dict[Path, _Watch] = {}
+        self._lock = threading.Lock()
+        """Guards the watches, since a thread may still be in `follow` when the watching ends."""
         self._refused: frozenset[Path] = frozenset()
 
     @property
@@ -104,15 +107,20 @@ class Watcher:
         """
         loop = self._loop = asyncio.get_running_loop()
         self._handler = _Handler(lambda path, change: loop.call_soon_threadsafe(wake, path, change))
-        self._observer = _new_observer()
-        self._observer.start()
+        observer = self._observer = _new_observer()
+        observer.start()
         try:
             yield
         finally:
-            with suppress(FilesHang):  # a mount that does not answer can block the observer's lock
-                read_within(partial(_stop, self._observer), STOP_WITHIN_S)
             self._observer = self._handler = None
+            with suppress(FilesHang):  # a mount that does not answer can block the lock
+                read_within(partial(self._stop, observer), STOP_WITHIN_S)
+
+    def _stop(self, observer: BaseObserver) -> None:
+        with self._lock:
+            observer.stop()
             self._watches.clear()
+        observer.join()
 
     def follow(self, files: Iterable[Path]) -> None:
         """Watch these files instead of the earlier ones; a link is followed to its current target.
@@ -121,8 +129,9 @@ class Watcher:
 
         This may block if a mount does not answer, so it is called from a thread other than the loop's.
         """
-        self._files = frozenset(files)
-        self._schedule()
+        with self._lock:
+            self._files = frozenset(files)
+            self._schedule()
 
     def _schedule(self) -> None:
         observer, handler, loop = self._observer, self._handler, self._loop
@@ -181,11 +190,6 @@ def _mount_of(path: Path) -> list[str]:
     finally:
         os.close(descriptor)
     return [line for line in facts.splitlines() if line.startswith("mnt_id:")]
-
-
-def _stop(observer: BaseObserver) -> None:
-    observer.stop()
-    observer.join()
 
 
 def _log_refused(directory: Path, error: str) -> None:

@@ -141,3 +141,22 @@ async def test_daemon_stops_although_a_watched_directory_does_not_answer() -> No
     assert not released.is_set()
     release.set()
     holder.join()
+
+
+async def test_watching_may_end_while_another_thread_changes_the_files(reports, tmp_path, monkeypatch):
+    """The thread is held in a slow read of the file system, until the context has ended."""
+    is_reading, has_ended = threading.Event(), threading.Event()
+
+    def slow_inode_of(_path):
+        is_reading.set()
+        assert has_ended.wait(WITHIN_S)
+        return (0, 0)
+
+    files = [tmp_path / "site.pem"]
+    with reports.watching():
+        reports.watcher.follow(files)
+        monkeypatch.setattr("rosterd.system.watcher._inode_of", slow_inode_of)
+        following = asyncio.get_running_loop().run_in_executor(None, reports.watcher.follow, files)
+        assert is_reading.wait(WITHIN_S)
+    has_ended.set()
+    assert await asyncio.gather(following, return_exceptions=True) == [None]
