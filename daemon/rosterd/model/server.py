@@ -156,6 +156,11 @@ class ProxyOptions(NamedTuple):
     """True if `option allbackups` certainly applies."""
     persistence: str = ""
     """The keyword by which clients stay with a server that has no weight: `cookie`, `stick`, or empty."""
+    is_http: bool = False
+    external_check: bool = False
+    """True if the health check is a command, or may be one."""
+    check_timeout: str = ""
+    """The last `timeout check`, as written; empty if there is none."""
 
 
 class Backups(NamedTuple):

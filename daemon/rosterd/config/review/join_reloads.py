@@ -1,4 +1,4 @@
-"""Finds what makes a join reload HAProxy, and says what such a reload does to open sessions."""
+"""Finds what makes a join or a leave reload HAProxy, and says what such a reload does to open sessions."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ from collections.abc import Iterator, Sequence
 
 from rosterd.config.review.proxies import Finding, Proxy
 from rosterd.model import ParsedConfig
-from rosterd.proxy.config_text.add_server import obstacles
+from rosterd.proxy.config_text.add_server import loses_reuse, obstacles
 from rosterd.proxy.config_text.parser import frame_changes
+from rosterd.proxy.config_text.server_keywords import keywords_of
 from rosterd.settings import ReloadSettings
 
 MAX_NAMES = 5
@@ -19,15 +20,33 @@ def join_reloads(
 ) -> Iterator[Finding]:
     """Yield a finding for each cause, and then one for the effect. Between the configurations, a server has joined."""
     causes: defaultdict[str, list[str]] = defaultdict(list)
+    without_reuse = []
     for service, server in sorted(after.options.keys() - before.options.keys()):
-        for obstacle in obstacles(after, service, server, version):
+        found = obstacles(after, service, server, version)
+        for obstacle in found:
             causes[obstacle].append(service)
+        if not found and loses_reuse(after, service, server, version):
+            without_reuse.append(service)
+    if without_reuse:
+        yield Finding(
+            "until the next reload, this HAProxy opens a connection for each HTTP/2 or FastCGI request to a member "
+            f'that joins {_some(without_reuse)}: use HAProxy 2.8 or newer, or set proxy.apply_mode = "reload"'
+        )
     findings = [Finding(f"each join of {_some(names)} reloads HAProxy: {cause}") for cause, names in causes.items()]
+    findings += _resolved_servers(after)
     if reload.on_text != "warn":
         findings += _dependent_lines(before, after)
     if findings:
         yield from findings
         yield _effect(after, proxies, reload)
+
+
+def _resolved_servers(config: ParsedConfig) -> Iterator[Finding]:
+    services = {service for (service, _), options in config.options.items() if "resolvers" in keywords_of(options)}
+    if services:
+        cause = "it cannot delete a server whose line has `resolvers`"
+        remedy = "A member has an address, so write that option only on the lines that have a host name"
+        yield Finding(f"a leave of {_some(sorted(services))} can reload HAProxy: {cause}. {remedy}")
 
 
 def _dependent_lines(before: ParsedConfig, after: ParsedConfig) -> Iterator[Finding]:

@@ -9,15 +9,22 @@ Sources: HAProxy's configuration manual, "Server and default-server options", an
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import lru_cache
 from itertools import pairwise
 
 from rosterd.model import Options, ParsedConfig, ProxyOptions
 from rosterd.proxy.config_text.lines import unquoted
+from rosterd.proxy.config_text.server_keywords import is_on, keywords_of, split_options
 from rosterd.proxy.runtime_api.actions import MAX_OPTIONS, is_word
-from rosterd.proxy.runtime_api.master import DEFAULTS_SINCE, DYNAMIC_COOKIE_SINCE, is_refused_by_add_server, version_of
+from rosterd.proxy.runtime_api.master import (
+    DEFAULTS_SINCE,
+    DYNAMIC_COOKIE_SINCE,
+    STREAM_REUSE_SINCE,
+    is_refused_by_add_server,
+    version_of,
+)
 
 _DNS_OPTIONS = frozenset({"init-addr", "resolvers", "resolve-prefer", "resolve-net", "resolve-opts"})
 """Options with a value for the resolution of a host name. A member's server has a literal address, so they have no
@@ -31,8 +38,12 @@ _DEFAULTS_OF_OBSERVE = {"error-limit": "10", "on-error": "fail-check"}
 """The defaults of `observe` in a file. Without them, one error marks a server down that was added to HAProxy 2.6 at run
 time."""
 
-_NO_IMPLIED_CHECK_SSL = frozenset({"check-ssl", "no-check-ssl", "no-ssl", "port", "addr"})
-"""With one of these options, the health checks of a TLS server do not use TLS merely because the server does."""
+_CHECK_ELSEWHERE = frozenset({"port", "addr"})
+"""The check of a line uses TLS and the PROXY header as its traffic does, unless the line has one of these options. The
+check of a server that was added at run time never does so by itself."""
+
+_PROXY_FIELDS = frozenset({"send-proxy-v2-ssl", "send-proxy-v2-ssl-cn", "proxy-v2-options"})
+"""With one of these options, the check of a line sends a PROXY header even after `no-send-proxy-v2`."""
 
 _DYNAMIC_BALANCE = frozenset({"roundrobin", "leastconn", "first", "random"})
 _STATIC_BALANCE = frozenset({"static-rr"})
@@ -65,6 +76,15 @@ def obstacles(config: ParsedConfig, service: str, server: str, version: str) -> 
     return found
 
 
+def loses_reuse(config: ParsedConfig, service: str, server: str, version: str) -> bool:
+    """Return whether HAProxy opens a connection for each request to this server, if it is added at run time.
+
+    That is no obstacle: it costs only speed, and a reload at each join could cut long streams.
+    """
+    is_affected = version_of(version) < STREAM_REUSE_SINCE and config.proxies[service].is_http
+    return is_affected and _uses_h2_or_fastcgi(config.options[service, server])
+
+
 @lru_cache(maxsize=100)  # hundreds of servers with the same options may join at once
 def _obstacles(proxy: ProxyOptions, written: Options, version_text: str) -> tuple[str, ...]:
     version, found = version_of(version_text), []
@@ -74,6 +94,9 @@ def _obstacles(proxy: ProxyOptions, written: Options, version_text: str) -> tupl
         found.append(obstacle)
     if proxy.dynamic_cookie and version < DYNAMIC_COOKIE_SINCE:
         found.append("this HAProxy gives no dynamic cookie to a server that is added at run time")
+    if proxy.external_check and is_on("check", written):
+        # HAProxy prepares the command only at its start. Without that the check never passes, and 3.0 crashes.
+        found.append("HAProxy runs no 'external-check' for a server that is added at run time")
     if any(word != unquoted(word) for word in written):
         found.append("its options have quotes or escapes")
     found += _option_obstacles(_command_options(written, version_text), version)
@@ -82,40 +105,56 @@ def _obstacles(proxy: ProxyOptions, written: Options, version_text: str) -> tupl
 
 @lru_cache(maxsize=100)
 def _command_options(written: Options, version_text: str) -> Options:
-    words = list(_effective(written, version_of(version_text)))
+    words = tuple(_effective(written, version_of(version_text)))
     return (*words, *_implied(words))
 
 
 def _effective(words: Iterable[str], version: tuple[int, int]) -> Iterator[str]:
     """Leave out the options that would have no effect in the command, and that HAProxy refuses there."""
-    rest = iter(words)
-    for word in rest:
-        if word in _DNS_OPTIONS:
-            next(rest, None)
-        elif word not in DEFAULTS_SINCE or version < DEFAULTS_SINCE[word]:
-            yield word
+    for option in split_options(words):
+        keyword = option[0]
+        is_default = keyword in DEFAULTS_SINCE and version >= DEFAULTS_SINCE[keyword]
+        if keyword not in _DNS_OPTIONS and not is_default:
+            yield from option
 
 
-def _implied(words: Sequence[str]) -> Iterator[str]:
+def _implied(options: Options) -> Iterator[str]:
     """Yield the options that are defaults in the file, and not in a command."""
-    for option, value in _DEFAULTS.items():
-        if option not in words:
-            yield from (option, value)
-    for option, value in _DEFAULTS_OF_OBSERVE.items() if "observe" in words else ():
-        if option not in words:
-            yield from (option, value)
-    # HAProxy 2.6 uses no TLS for the checks of a server that was added at run time, although the server requires TLS.
-    if "ssl" in words and "check" in words and _NO_IMPLIED_CHECK_SSL.isdisjoint(words):
+    keywords = keywords_of(options)
+    defaults = _DEFAULTS | _DEFAULTS_OF_OBSERVE if "observe" in keywords else _DEFAULTS
+    for keyword, value in defaults.items():
+        if keyword not in keywords:
+            yield from (keyword, value)
+    if "check" not in keywords or not _CHECK_ELSEWHERE.isdisjoint(keywords):
+        return
+    if is_on("ssl", options) and "check-ssl" not in keywords:
         yield "check-ssl"
+    if _sends_proxy_header(options) and "check-send-proxy" not in keywords:
+        yield "check-send-proxy"
 
 
-def _option_obstacles(options: Sequence[str], version: tuple[int, int]) -> Iterator[str]:
+def _sends_proxy_header(options: Options) -> bool:
+    if is_on("send-proxy", options) or is_on("send-proxy-v2", options):
+        return True
+    return not _PROXY_FIELDS.isdisjoint(keywords_of(options))
+
+
+def _uses_h2_or_fastcgi(options: Options) -> bool:
+    """Return whether a server of an HTTP backend may get its requests by one of these protocols."""
+    values = {option[0]: option[-1] for option in split_options(options)}
+    if "proto" in values:
+        return values["proto"] in ("h2", "fcgi")
+    return is_on("ssl", options) and "h2" in values.get("alpn", values.get("npn", "")).split(",")
+
+
+def _option_obstacles(options: Options, version: tuple[int, int]) -> Iterator[str]:
     if len(options) > MAX_OPTIONS:
         yield f"its line has {len(options)} options, and HAProxy takes {MAX_OPTIONS} at run time"
+    for keyword in keywords_of(options):
+        if is_refused_by_add_server(keyword, version):
+            yield f"this HAProxy does not take '{keyword}' at run time"
     for word in options:
-        if is_refused_by_add_server(word, version):
-            yield f"this HAProxy does not take '{word}' at run time"
-        elif not is_word(word) and word == unquoted(word):
+        if not is_word(word) and word == unquoted(word):
             yield f"{word!r} cannot be part of a command"
 
 

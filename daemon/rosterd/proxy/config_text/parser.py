@@ -34,14 +34,15 @@ from rosterd.model import (
 from rosterd.model.layered import between_common_ends
 from rosterd.model.server import Backups
 from rosterd.proxy.config_text.host_map import hosts_in
+from rosterd.proxy.config_text.inheritance import with_inherited
 from rosterd.proxy.config_text.lines import (
     SECTIONS,
     ConfigLine,
     ConfigSection,
     SectionText,
-    section_texts,
     template_numbers,
 )
+from rosterd.proxy.config_text.server_keywords import WITH_VALUE, is_on
 from rosterd.proxy.config_text.steering_lines import is_use_server
 from rosterd.proxy.config_text.wait_lines import is_wait_listener, wait_server_at_run_time
 from rosterd.proxy.runtime_api.responses import Recent
@@ -68,9 +69,6 @@ _WITH_OPTIONS = frozenset(
 ).union(_AFFECTING_CHECKS - SECTIONS)
 """Lines that may change the `ProxyOptions` of a section."""
 
-_WITH_NAME = frozenset({"cookie", "track", "guid", "check-sni", "verifyhost"})
-"""Server options whose value is a name, which may look like an option: a machine can be called `backup`."""
-
 
 class Section(NamedTuple):
     """A section with the options that it inherits: all that its meaning depends on."""
@@ -88,22 +86,14 @@ class Section(NamedTuple):
 
 
 def sections_of(text: str) -> Iterator[tuple[int, Section]]:
-    """Yield each section with the number of its first line.
+    """Yield each section with the number of its first line."""
+    for number, written, inherited in with_inherited(text, _NO_OPTIONS, _options_at_end):
+        yield number, Section(written, inherited)
 
-    A proxy inherits from the `defaults` section that it names after `from`, or else from the last one above it. A
-    `defaults` section inherits only from one that it names.
-    """
-    named: dict[str, ProxyOptions] = {}
-    last = _NO_OPTIONS
-    for number, written in section_texts(text):
-        head = written.head
-        is_defaults = head.keyword == "defaults"
-        section = Section(written, named.get(head.base, _NO_OPTIONS if is_defaults else last))
-        if is_defaults:
-            *_, (_, last) = section.lines()
-            if head.name:
-                named[head.name] = last
-        yield number, section
+
+def _options_at_end(inherited: ProxyOptions, written: SectionText, first: int) -> ProxyOptions:
+    *_, (_, options) = Section(written, inherited).lines(first)
+    return options
 
 
 @lru_cache(maxsize=1000)  # services have most lines in common, and then share their options
@@ -115,8 +105,22 @@ def _with_line(
     if _affects_checks(all_words):
         line = " ".join((".if", *written) if is_conditional else written)
         options = options._replace(check_lines=(*options.check_lines, line))
+        options = _with_check(options, all_words, is_conditional=is_conditional)
     options = _with_routing(options, all_words, is_conditional=is_conditional)
     return _with_setting(options, written, all_words, is_conditional=is_conditional)
+
+
+def _with_check(options: ProxyOptions, words: Sequence[str], *, is_conditional: bool) -> ProxyOptions:
+    """Apply a line that affects checks. Of the kinds of check, the last one counts."""
+    match words:
+        case ["option", "external-check", *_]:
+            return options._replace(external_check=True)
+        case ["option", *_] if not is_conditional:
+            return options._replace(external_check=False)
+        case ["timeout", "check", duration]:
+            return options._replace(check_timeout=duration)
+        case _:
+            return options
 
 
 def _with_routing(options: ProxyOptions, words: Sequence[str], *, is_conditional: bool) -> ProxyOptions:
@@ -139,6 +143,8 @@ def _with_setting(
             added = written[1:]
             certain = options.certain_defaults if is_conditional else (*options.certain_defaults, *added)
             options = options._replace(server_defaults=(*options.server_defaults, *added), certain_defaults=certain)
+        case ["mode", mode]:
+            options = options._replace(is_http=mode == "http")
         case ["balance", algorithm, *_]:
             options = options._replace(balance=algorithm)
         case ["hash-type", method, *_]:
@@ -274,24 +280,11 @@ def _backups(servers: Mapping[ServerKey, Options], static: Container[ServerKey])
 
 
 def is_backup(options: Options) -> bool:
-    return _is_on("backup", options)
+    return is_on("backup", options)
 
 
 def _is_checked(options: Options) -> bool:
-    return _is_on("check", options) or "track" in options
-
-
-def _is_on(flag: str, options: Options) -> bool:
-    """Return whether a server has this option, and no later `no-` form of it."""
-    if flag not in options:
-        return False
-    is_on, words = False, iter(options)
-    for word in words:
-        if word in _WITH_NAME:
-            next(words, None)
-        elif word.removeprefix("no-") == flag:
-            is_on = word == flag
-    return is_on
+    return is_on("check", options) or "track" in options
 
 
 def server_options(defaults: Options, written: Sequence[str]) -> Options:
@@ -310,7 +303,7 @@ def _without_managed(words: Iterable[str]) -> Iterator[str]:
     for word in rest:
         if word in {"id", "weight"}:
             next(rest, None)
-        elif word in _WITH_NAME:
+        elif word in WITH_VALUE:
             yield word
             yield from islice(rest, 1)
         elif word not in {"disabled", "enabled"}:

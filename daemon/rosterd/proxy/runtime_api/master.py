@@ -62,7 +62,29 @@ Version: TypeAlias = tuple[int, int]
 OLDEST: Version = (2, 6)
 
 _REFUSED_BY_ADD_SERVER = frozenset(
-    {"redir", "stick", "non-stick", "no-check", "no-agent-check", "namespace", "log-proto", "tcp-ut"}
+    {
+        "cc",
+        "log-bufsize",
+        "log-proto",
+        "max-reuse",
+        "namespace",
+        "no-agent-check",
+        "no-check",
+        "no-check-reuse-pool",
+        "no-check-send-proxy",
+        "no-check-ssl",
+        "no-send-proxy-v2-ssl",
+        "no-send-proxy-v2-ssl-cn",
+        "no-ssl",
+        "non-stick",
+        "quic-cc-algo",
+        "redir",
+        "socks4",
+        "ssl-reuse",
+        "stick",
+        "tcp-md5sig",
+        "tcp-ut",
+    }
 )
 """Options of a server line that no version accepts at run time."""
 
@@ -72,6 +94,10 @@ _ADD_SERVER_SINCE: Mapping[str, Version] = {"cookie": (2, 8)}
 DYNAMIC_COOKIE_SINCE: Version = (2, 8)
 """In older versions, a server that is added at run time gets no cookie from `cookie NAME dynamic`, so its clients lose
 their persistence."""
+
+STREAM_REUSE_SINCE: Version = (2, 8)
+"""In older versions, a server that is added at run time has `max-reuse 0`, which no command can change. Each request by
+HTTP/2 or FastCGI then opens a connection."""
 
 DEFAULTS_SINCE: Mapping[str, Version] = {"sni-auto": (3, 3), "check-sni-auto": (3, 3)}
 """Options that are the default since that version, and that `add server` then refuses."""

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from rosterd.proxy.config_text.add_server import Addition
+from rosterd.proxy.config_text.add_server import Addition, loses_reuse
+from rosterd.proxy.config_text.parser import read_contents
 from rosterd.proxy.runtime_api.actions import MAX_OPTIONS
 from tests.support.desired import addition_in
 
@@ -41,16 +42,40 @@ class TestOptions:
             ("check ssl verify none", True),
             ("ssl verify none", False),
             ("check", False),
-            ("check ssl no-check-ssl", False),
             ("check ssl port 80", False),
             ("check ssl check-ssl", False),
-            ("check ssl no-ssl", False),
+            ("check ssl check-sni port", True),
+            ("check check-sni ssl", False),
         ],
     )
     def test_checks_use_tls_if_the_traffic_does(self, line: str, is_implied: bool) -> None:  # noqa: FBT001  a parameter of the test
         """In the file, `ssl` implies `check-ssl`. At run time the command must name it."""
         options = addition(f"default-server {line}", "server web 10.0.0.1:80").options
         assert options == (*line.split(), *DEFAULTS, *(["check-ssl"] if is_implied else []))
+
+    @pytest.mark.parametrize(
+        ("line", "implied"),
+        [
+            ("check send-proxy", ["check-send-proxy"]),
+            ("check send-proxy-v2", ["check-send-proxy"]),
+            ("check send-proxy-v2-ssl-cn", ["check-send-proxy"]),
+            ("check send-proxy-v2 proxy-v2-options ssl", ["check-send-proxy"]),
+            ("check ssl send-proxy", ["check-ssl", "check-send-proxy"]),
+            ("check send-proxy no-send-proxy-v2", ["check-send-proxy"]),
+            ("check send-proxy no-send-proxy", []),
+            ("check send-proxy check-send-proxy", []),
+            ("check send-proxy port 80", []),
+            ("check send-proxy addr 10.0.0.2", []),
+            ("send-proxy", []),
+        ],
+    )
+    def test_checks_send_the_proxy_header_if_the_traffic_does(self, line, implied):
+        assert addition(f"server web 10.0.0.1:80 {line}").options == (*line.split(), *DEFAULTS, *implied)
+
+    @pytest.mark.parametrize("name", ["cc", "stick", "resolvers", "observe", "pool-max-conn"])
+    def test_value_that_looks_like_an_option_stays_a_value(self, name):
+        found = addition(f"server web 10.0.0.1:80 cookie {name} backup", version="3.0.11")
+        assert found == Addition(("cookie", name, "backup", *DEFAULTS), "")
 
     def test_quotes_in_default_server_are_an_obstacle(self) -> None:
         """HAProxy reads quotes in a command differently than in the file."""
@@ -119,6 +144,9 @@ class TestObstacles:
             ("cookie a", "this HAProxy does not take 'cookie' at run time"),
             ("namespace blue", "this HAProxy does not take 'namespace' at run time"),
             ("no-check", "this HAProxy does not take 'no-check' at run time"),
+            ("check ssl no-check-ssl", "this HAProxy does not take 'no-check-ssl' at run time"),
+            ("check ssl no-ssl", "this HAProxy does not take 'no-ssl' at run time"),
+            ("max-reuse 5", "this HAProxy does not take 'max-reuse' at run time"),
             ("track other/web", "HAProxy lets no server track one that was added at run time"),
             ('sni "str(a b)"', "its options have quotes or escapes"),
             ("track a\\ b", "its options have quotes or escapes"),
@@ -133,6 +161,41 @@ class TestObstacles:
     def test_obstacle_in_the_server_line_is_named(self, options: str, obstacle: str) -> None:
         """A server may track a server of another name, because that one is in the file."""
         assert addition(f"server web 10.0.0.1:80 {options}").obstacle == obstacle
+
+    @pytest.mark.parametrize(
+        ("lines", "options", "reloads"),
+        [
+            ("", "check", True),
+            ("", "", False),
+            ("timeout check 5s", "check", True),
+            ("option httpchk", "check", False),
+            (".if feature(OPENSSL)\n option httpchk\n .endif", "check", True),
+            ("option httpchk\n .if feature(OPENSSL)\n option external-check\n .endif", "check", True),
+        ],
+    )
+    def test_external_check_is_an_obstacle_wherever_it_may_apply(self, lines, options, reloads):
+        found = addition(lines, f"server web 10.0.0.1:80 {options}", before="defaults\n option external-check")
+        assert ("external-check" in found.obstacle) == reloads
+
+    @pytest.mark.parametrize(
+        ("mode", "options", "is_lost"),
+        [
+            ("http", "proto h2", True),
+            ("http", "proto fcgi", True),
+            ("http", "ssl alpn h2,http/1.1", True),
+            ("http", "ssl npn h2", True),
+            ("http", "ssl alpn h2 proto h1", False),
+            ("http", "ssl alpn http/1.1 check-alpn h2", False),
+            ("http", "alpn h2", False),
+            ("tcp", "ssl alpn h2", False),
+        ],
+    )
+    def test_h2_and_fastcgi_lose_reuse_before_haproxy_2_8_and_are_no_obstacle(self, mode, options, is_lost):
+        text = f"backend nodes\n mode {mode}\n server web 10.0.0.1:80 {options}\n"
+        config = read_contents(text, {"nodes": {"web"}})
+        assert loses_reuse(config, "nodes", "web", "2.6.12") == is_lost
+        assert not loses_reuse(config, "nodes", "web", "2.8.25")
+        assert addition_in(text, "2.6.12").obstacle == ""
 
     def test_server_without_a_line_cannot_be_added(self) -> None:
         """The same holds for a service that is not in the text."""
