@@ -33,6 +33,7 @@ from rosterd.proxy.config_text.host_map import with_hosts
 from rosterd.proxy.config_text.lines import section_texts
 from rosterd.proxy.config_text.node_comments import node_comments
 from rosterd.proxy.config_text.parser import ConfigParser, ParsedSection, frame_digest, with_factors
+from rosterd.proxy.config_text.shipped_check import shipped_timeout
 from rosterd.proxy.config_text.start_requirements import read_needs
 from rosterd.services.blocks import DeclaredService
 from rosterd.services.canaries import stand_ins
@@ -60,6 +61,8 @@ class _Findings:
     template_servers: TemplateServers
     tracked_services: Mapping[str, str]
     check_requests: Mapping[str, str]
+    own_check_timeouts: frozenset[str]
+    """The services whose checks do not have the timeout of the settings."""
     samples: tuple[DeclaredService, ...]
 
 
@@ -129,6 +132,7 @@ class ConfigRevision:
         empty, sampled = trial.empty_sections, trial.sampled_sections
         without_servers = variables(structure, settings.proxy, services, (), tls=settings.tls)
         broken = broken_rules(template, trial, settings.proxy, services, settings.tls)
+        effective = tuple(effective_service(each, settings.proxy, services) for each in services)
         tried = cls(
             settings,
             template,
@@ -142,11 +146,12 @@ class ConfigRevision:
                 _template_servers(services, (*empty, *sampled)),
                 _tracked_services(services, sampled),
                 _check_requests(services, sampled),
+                _own_check_timeouts(effective, sampled),
                 settings.samples,
             ),
             without_servers=replace(without_servers, dns_servers=dns_servers, has_declared=bool(settings.declared)),
             table=ServiceTable.of(services),
-            services=tuple(effective_service(each, settings.proxy, services) for each in services),
+            services=effective,
         )
         return tried.with_services(ServiceTable.of(settings.services))
 
@@ -195,6 +200,16 @@ class ConfigRevision:
     def written_check(self, service: ServiceSettings) -> str | None:
         """Return the request that the template wrote for the check of a service, or of its block's sample."""
         return self.findings.check_requests.get(self._tried_as(service))
+
+    def overdue_s(self, service: ServiceSettings) -> float:
+        """Return after how long a check of the service is overdue; 0 for never.
+
+        A template that has its own timeout for checks turns the default off, as `check.timeout_s` does.
+        """
+        is_default = self.table.by_name[service.name].check.overdue_s is None
+        if is_default and self._tried_as(service) in self.findings.own_check_timeouts:
+            return 0.0
+        return service.check.overdue_s or 0.0
 
     def _tried_as(self, service: ServiceSettings) -> str:
         return self.findings.samples[service.block].name if isinstance(service, DeclaredService) else service.name
@@ -294,6 +309,12 @@ def _check_requests(services: Iterable[ServiceSettings], sampled: Iterable[Parse
         **found,
         **{each.name: f"{found.get(each.name, 'TCP check')} on port {each.check.port}" for each in elsewhere},
     }
+
+
+def _own_check_timeouts(services: Iterable[ServiceSettings], sampled: Iterable[ParsedSection]) -> frozenset[str]:
+    """Return the services without the shipped `timeout check`. Where there is none, `inter` is the timeout."""
+    written = {each.head.name: each.proxy.check_timeout for each in sampled if each.head.has_servers}
+    return frozenset(each.name for each in services if written.get(each.name) != shipped_timeout(each))
 
 
 def _declared_checks(services: Iterable[ServiceSettings]) -> Iterator[tuple[str, str]]:

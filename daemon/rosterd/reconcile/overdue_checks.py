@@ -64,7 +64,7 @@ class OverdueChecks:
         for service in revision.services:
             name, check = service.name, service.check
             last, checking = self._found.get(name, _NOTHING), running.checking.get(name, ())
-            if not (check.overdue_s and (last or checking)):
+            if not (last or checking) or not (overdue_s := revision.overdue_s(service)):
                 continue
             servers = running.backends.get(name, {})
             poll = Poll(
@@ -72,7 +72,7 @@ class OverdueChecks:
                 checking,
                 failed={each for each in (*checking, *last.out) if self._has_failed(each)},
                 no_peers=revision.template_servers[name].keys() - map(static_name, service.static_servers),
-                overdue_s=check.overdue_s,
+                overdue_s=overdue_s,
                 interval_s=check.interval_s * factors.get(name, 1),
                 now=now,
             )

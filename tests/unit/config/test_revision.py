@@ -12,7 +12,7 @@ from rosterd.config.template import Template
 from rosterd.errors import TemplateError
 from rosterd.settings import ServiceSettings, Settings
 from testbed.shipped import SHIPPED_SOURCE
-from tests.support.rendering import blueprint_of, compile_template
+from tests.support.rendering import WHOLE_TEMPLATE, blueprint_of, compile_template, extending
 
 
 def template(source: str) -> Template:
@@ -129,3 +129,27 @@ class TestBlueprint:
 )
 def test_balancers_are_tracked_only_for_a_template_that_may_use_them(source, expected):
     assert Template("t", source).may_name_balancers is expected
+
+
+@pytest.mark.parametrize(
+    ("source", "check", "overdue_s"),
+    [
+        (SHIPPED_SOURCE, {}, 4),
+        (SHIPPED_SOURCE, {"timeout_s": 20}, 0),
+        (extending(backend="    option forwardfor"), {}, 4),
+        (extending(backend="    timeout check 20s"), {}, 0),
+        (extending(backend="    timeout check 20s"), {"overdue_s": 3}, 3),
+        (WHOLE_TEMPLATE, {}, 0),
+    ],
+    ids=["shipped", "timeout of the settings", "other line", "own timeout", "own timeout and overdue_s", "no timeout"],
+)
+def test_template_with_its_own_timeout_has_no_overdue_checks_by_default(source, check, overdue_s):
+    settings = Settings(services=(ServiceSettings(name="nodes", check=check),))
+    revision = blueprint_of(settings, compile_template(source, "t.j2"))
+    assert revision.overdue_s(revision.services[0]) == overdue_s
+
+
+def test_declared_service_has_overdue_checks_with_the_shipped_template():
+    settings = Settings.model_validate({"declared": [{"hosts": ["*"], "wait_for_server_s": 30}]})
+    revision = blueprint_of(settings, compile_template(SHIPPED_SOURCE, "t.j2")).with_samples()
+    assert {revision.overdue_s(service) for service in revision.services} == {4}

@@ -66,8 +66,7 @@ class ShippedChecks:
         if proxy.conditional or (service.server_tls and self._changes_tls_globally()):
             return False
         lines = _tcp_lines(service) if service.mode == "tcp" else self._http_lines(service)
-        timeout = f"timeout check {round((service.check.timeout_s or 0) * 1000)}ms"
-        return proxy.check_lines == ("mode http", *lines, timeout)
+        return proxy.check_lines == ("mode http", *lines, f"timeout check {shipped_timeout(service)}")
 
     def _changes_tls_globally(self) -> bool:
         if self._has_global_tls is None:
@@ -103,6 +102,11 @@ class ShippedChecks:
         grpc = " hdr content-type application/grpc hdr te trailers" if str(check.method) == "POST" else ""
         yield f"http-check send meth {check.method} {uri}{version} hdr User-Agent rosterd-health-check{forwarded}{grpc}"
         yield f"http-check expect status {check.status}"
+
+
+def shipped_timeout(service: ServiceSettings) -> str:
+    """Return the value of `timeout check` as the shipped template writes it; `service` has its effective values."""
+    return f"{round((service.check.timeout_s or 0) * 1000)}ms"
 
 
 def _tcp_lines(service: ServiceSettings) -> Iterator[str]:
