@@ -32,6 +32,7 @@ SUITES: Final = (
         ),
         "what rosterd relies on at HAProxy's sockets and in its file",
     ),
+    Suite("twins", ("tests/twins",), "a member beside a line of the file, with each option of a server"),
     Suite(
         "runtime",
         (

@@ -214,7 +214,7 @@ def test_rows_and_suites_are_chosen_by_name() -> None:
     ("environ", "message"),
     [
         ({"VERSIONS": "2.6 9.9"}, r"VERSIONS=9\.9: may be any of 2\.6, 3\.4, 3\.0\+serf-0\.10\.1"),
-        ({"SUITES": "nonsense"}, "SUITES=nonsense: may be any of contract, runtime, reload, template, demo"),
+        ({"SUITES": "nonsense"}, "SUITES=nonsense: may be any of contract, twins, runtime, reload, template, demo"),
         ({"VERSIONS": "3.0+serf-0.10.1", "SUITES": "reload"}, r"SUITES=reload: none of them is run on 3\.0\+serf"),
     ],
 )
