@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 
 from rosterd.model import AdminState
+from testbed.authority import authority
 from testbed.balancer import SECOND_PORTS, Balancer, WebNode, throughout
 from testbed.frozen import freeze
 from testbed.haproxy_process import version_under_test
@@ -364,17 +365,20 @@ def test_haproxy_is_reloaded_if_commands_fail_twice(tmp_path: Path) -> None:
 
 
 def test_server_that_haproxy_refuses_at_run_time_is_added_by_a_reload(balancer: Balancer) -> None:
-    """Its line has an option that only the file may have. The log has HAProxy's own message."""
+    """Its line names a file that HAProxy has not loaded. The log has HAProxy's own message."""
     good = balancer.template.read_text()
     mark = balancer.daemon.mark()
-    balancer.edit_template(good.replace(" id {{ server.id }}", " id {{ server.id }} max-reuse 7"))
+    ca_file = balancer.directory / "unloaded-ca.pem"
+    ca_file.write_bytes(authority().pem)
+    option = f'{{{{ " ca-file {ca_file}" if server.name == "with-ca" else "" }}}}'
+    balancer.edit_template(good.replace(" id {{ server.id }}", " id {{ server.id }} maxqueue 7" + option))
     balancer.daemon.wait_event("proxy.reloaded", mark)
     mark = balancer.daemon.mark()
-    node = balancer.add_web()
+    node = balancer.add_web(name="with-ca")
     balancer.wait_served(node)
     refused = balancer.daemon.wait_event("runtime.command_rejected", mark)
     assert refused["server"] == node.name
-    assert "'max-reuse'" in refused["error"]
+    assert ca_file.name in refused["error"]
     reloaded = balancer.daemon.only_event("proxy.reloaded", mark)
     assert reloaded["reasons"] == [f"nodes/{node.name}: HAProxy refused: {refused['error']}"]
     balancer.daemon.only_event("runtime.command_rejected", mark)

@@ -123,6 +123,11 @@ def version_of(text: str) -> Version:
     return (int(found[1]), int(found[2])) if found else OLDEST
 
 
+def crashes_on_deletion_in_check(version: Version) -> bool:
+    """True if `del server` ends the worker while a check of that server has a connection with ALPN."""
+    return (3, 0) <= version < (3, 4)
+
+
 def is_refused_by_add_server(option: str, version: Version) -> bool:
     """True if this version accepts the option only in the file."""
     return option in _REFUSED_BY_ADD_SERVER or version < _ADD_SERVER_SINCE.get(option, OLDEST)

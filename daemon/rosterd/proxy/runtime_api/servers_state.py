@@ -87,7 +87,8 @@ class _StateRows:
         row = _state_row(self._columns, text)
         service, server = row["be_name"], _server(row)
         before = last.backends.get(service, {}).get(server.name)
-        return service, before if before and before == server else server, row[CHECK] == _RUNS
+        is_checking = bool(_number(row[CHECK]) & _CHECK_UNDER_WAY)
+        return service, before if before and before == server else server, is_checking
 
 
 def _sharing(last: Mapping[str, RunningServer], servers: Mapping[str, RunningServer]) -> Mapping[str, RunningServer]:

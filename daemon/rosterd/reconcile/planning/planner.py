@@ -38,6 +38,7 @@ from rosterd.model.members_only import MembersOnly
 from rosterd.proxy.config_text.host_map import host_changes
 from rosterd.proxy.config_text.parser import frame_changes, section_names
 from rosterd.proxy.runtime_api.actions import is_word
+from rosterd.reconcile.planning.alpn_checks import AlpnChecks
 from rosterd.reconcile.planning.backend_changes import (
     BackendChanges,
     awaiting_traffic,
@@ -169,7 +170,9 @@ def _plan(
         awaited = _awaited(desired, running) if reasons else frozenset()
         context = replace(inputs.seen, drain_s=proxy.drain_timeout_s, check_s=check_s, closed=closed, awaited=awaited)
         context = replace(context, cookies=inputs.cookies, returning=inputs.returning)
-        plan = compare(desired, running, context, reasons)
+        alpn_checks = AlpnChecks(running, inputs.text)
+        context = replace(context, lost=alpn_checks.restartable(context.lost))
+        plan = alpn_checks.guarded(compare(desired, running, context, reasons))
     return Reload(plan.reasons) if inputs.on_trial and isinstance(plan, Reload) else plan
 
 

@@ -1,0 +1,40 @@
+"""HAProxy 3.0 and 3.2 crash if a server is deleted while its check has a connection with ALPN."""
+
+from testbed.authority import authority
+from testbed.balancer import Balancer
+from testbed.web_server import WebServer
+
+FILE = """\
+defaults
+    mode http
+    timeout connect 10s
+    timeout client 10s
+    timeout server 10s
+    timeout check 60s
+frontend www
+    bind {{ proxy.http_bind }}
+    default_backend nodes
+backend nodes
+    option httpchk GET /wait/3
+{% for server in services["nodes"].servers %}
+    {{ server.line }} check inter 1s ssl verify none check-alpn http/1.1
+{% endfor %}
+"""
+
+
+def test_member_leaves_during_its_check(tmp_path):
+    def status_of_check():
+        header, row, *_ = balancer.haproxy.ask("show stat nodes 4 -1").splitlines()
+        return dict(zip(header.split(","), row.split(","), strict=False))["check_status"]
+
+    pem = tmp_path / "server.pem"
+    pem.write_bytes(authority().issue("twin.example").bundle)
+    with Balancer(tmp_path, {"services": [{"name": "nodes", "min_servers": 0}]}) as balancer:
+        balancer.edit_template(FILE)
+        balancer.start()
+        worker = balancer.known_worker
+        web = balancer.add_web_agent(WebServer.start(pem=pem))
+        balancer.wait_served(web)
+        balancer.until(lambda: status_of_check() == "* L7OK", "a further check to begin")
+        balancer.remove(web)
+        assert balancer.haproxy.workers() == {worker}
