@@ -77,7 +77,7 @@ RUN apt-get update -qq \
  && DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends haproxy libcap2-bin socat >/dev/null \
  && install -D -g rosterd -m 0750 /usr/bin/setpriv /usr/local/libexec/setpriv \
  && setcap cap_net_bind_service+p /usr/local/libexec/setpriv \
- && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/cache/ldconfig/* /var/log/* /usr/share/doc/* /etc/haproxy \
+ && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/cache/ldconfig/* /var/log/* /usr/share/doc/* /etc/haproxy/haproxy.cfg \
  && printf '[supervisorctl]\nserverurl=unix:///run/node/supervisor.sock\n' >/etc/supervisord.conf
 USER rosterd
 ENV NODE_PYTHON=/opt/venv/bin/python \
@@ -103,6 +103,8 @@ RUN /opt/venv/bin/python -m compileall -q --invalidation-mode unchecked-hash dae
  && install haproxy/bin/rosterd haproxy/bin/serf /usr/local/bin/
 USER rosterd
 EXPOSE 80 1936
+# SIGHUP reloads HAProxy. Without this line, Docker takes any signal for a stop, and no longer restarts the container.
+STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["python3", "-S", "-m", "rosterd_node.healthy", "http://127.0.0.1:9780/readyz"]
 # This Python has a newer supervisord than Debian's, which starts sooner and takes less memory.
 ENTRYPOINT ["/opt/venv/bin/python", "-m", "rosterd_node.container"]

@@ -18,5 +18,7 @@ ENV PATH=/opt/venv/bin:$PATH \
     ROSTERD_PROXY__SYSLOG_SOCKET="" \
     ROSTERD_PROXY__STDERR_FILE=/var/log/rosterd/haproxy.log
 USER rosterd
+# Without this line, Docker takes any signal for a stop, and no longer restarts the container after a crash.
+STOPSIGNAL SIGTERM
 # It disables the stored servers, whose addresses other containers may have by now, and becomes supervisord.
 CMD ["python", "-m", "rosterd_node.container", "/etc/supervisord.conf"]
