@@ -11,6 +11,7 @@ Places and keys are named by the environment, as compose/Dockerfile sets it. Rul
   and a node waits for them. A container that is alone, without that volume, makes its own: of two at once one wins, and
   both use its keys. The RPC key never leaves the container.
 - The agent gets a keyring of its own with the shared gossip key, and keeps it up to date while the key is replaced.
+  With SERF_STORED_KEYRING_FILE, that keyring outlives the container: stored_keyring.py.
 - What a node has not yet handed to the log collector lies in a directory of its own on a volume that outlives it. What
   nodes that are long gone left there is removed: a volume may have had another node before.
 - The kernel drops each signal for which the first process of a container has no handler. So SIGTERM has one from the
@@ -114,7 +115,13 @@ def _prepare_gossip(environ: Mapping[str, str]) -> dict[str, str]:
     """Write the agent's keyring if there is a gossip key, and return the variables that depend on that."""
     if environ.get("SERF_ENCRYPT_KEY_FILE"):
         keyring = Path(environ["NODE_RUN"]) / "keyring"
-        write_keyring(keyring, Path(environ["SERF_ENCRYPT_KEY_FILE"]).read_text(encoding="utf-8-sig"))
+        if environ.get("SERF_STORED_KEYRING_FILE"):
+            from rosterd_node import stored_keyring  # noqa: PLC0415  the image `node` runs this file without its package
+
+            keyring.unlink(missing_ok=True)
+            keyring.symlink_to(stored_keyring.prepare(environ))
+        else:
+            write_keyring(keyring, Path(environ["SERF_ENCRYPT_KEY_FILE"]).read_text(encoding="utf-8-sig"))
         return {"SERF_KEYRING_FILE": str(keyring)}
     is_keyless_balancer = environ.get("SERF_ROLE") == "balancer" and not environ.get("SERF_KEYRING_FILE")
     if is_keyless_balancer and "NODE_PARTS" in environ:

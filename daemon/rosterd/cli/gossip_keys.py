@@ -6,10 +6,11 @@ They reach all members through this machine's agent, and do not need the daemon.
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Callable, Collection
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import click
 
@@ -22,6 +23,10 @@ from rosterd.settings import Settings, load
 
 Show = Callable[[Any], None]
 
+STORED_KEYRING: Final = "SERF_STORED_KEYRING_FILE"
+"""A container with this variable keeps a rotated key: see rosterd_node/stored_keyring.py."""
+SECRETS: Final = "/run/secrets/"
+
 
 def list_keys(settings_file: Path | None, within_s: float, show: Show) -> int:
     """Show each key with the number of its members; return 1 if members have different keys."""
@@ -33,12 +38,12 @@ def list_keys(settings_file: Path | None, within_s: float, show: Show) -> int:
 
 def rotate(settings_file: Path | None, keyring: Path | None, within_s: float, without: Collection[str]) -> int:
     """Replace the gossip key on all members, and print each step when it is done."""
-    return asyncio.run(_rotate(settings_file, Keyring(keyring or KEYRING), within_s, without))
+    return asyncio.run(_rotate(settings_file, _keyring(keyring), within_s, without))
 
 
 def show_rotation(settings_file: Path | None, keyring: Path | None, within_s: float, without: Collection[str]) -> int:
     """Print what `rotate` would do."""
-    ring = Keyring(keyring or KEYRING)
+    ring = _keyring(keyring)
     in_use, saved = ring.read()[0], ring.next_key()
     table = asyncio.run(_table_before_rotation(settings_file, within_s, without))
     next_key = pending_key(saved, table.keys)
@@ -53,8 +58,27 @@ async def _rotate(settings_file: Path | None, keyring: Keyring, within_s: float,
     async with _members(settings_file, within_s, without) as members:
         await members.rotate(keyring, click.echo)
         _print_away(await members.table(), "has")
-    click.echo("earlier tokens are no longer valid: `rosterd-node token` prints a new one")
+    click.echo(_last_step(keyring))
     return 0
+
+
+def _keyring(named: Path | None) -> Keyring:
+    return Keyring(named or Path(os.environ.get(STORED_KEYRING) or KEYRING))
+
+
+def _key_is_secret() -> bool:
+    """Return whether this is a container that gets its key from the operator, and whose nodes have no tokens."""
+    return bool(os.environ.get(STORED_KEYRING)) or os.environ.get("SERF_ENCRYPT_KEY_FILE", "").startswith(SECRETS)
+
+
+def _last_step(keyring: Keyring) -> str:
+    """Return what the operator still has to do after a rotation."""
+    if not _key_is_secret():
+        return "earlier tokens are no longer valid: `rosterd-node token` prints a new one"
+    remedy = f"change the secret (GOSSIP_KEY in the example's .env) on every balancer to the key in {keyring}"
+    if os.environ.get(STORED_KEYRING):
+        return f"now {remedy}: the volume keeps the new key, but a balancer without it would start with the old one"
+    return f"now {remedy}, and recreate their containers: this one would return to the old key at its next start"
 
 
 async def _table(settings_file: Path | None, within_s: float) -> KeyTable:
@@ -91,8 +115,8 @@ def _missing(settings: Settings) -> list[Machine]:
 
 
 def _print_away(table: KeyTable, verb: str) -> None:
+    remedy = "run `rosterd-node join` there again, with a new token"
+    if _key_is_secret():
+        remedy = "write the new key into its agent's `keyring_file`"
     for name in table.away:
-        click.echo(
-            f"{name} is away and {verb} the old key: if it comes back, run `rosterd-node join` there again, with a new "
-            "token"
-        )
+        click.echo(f"{name} is away and {verb} the old key: if it comes back, {remedy}")
