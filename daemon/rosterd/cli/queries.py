@@ -235,7 +235,8 @@ def signal_daemon(pid: int, number: int) -> None:
     """Raises `DaemonUnreachable`."""
     try:
         # The daemon may run in another container: here its process id may belong to another program.
-        if b"rosterd" not in Path(f"/proc/{pid}/cmdline").read_bytes():
+        command = Path(f"/proc/{pid}/cmdline").read_bytes()
+        if b"rosterd" not in command or b"run" not in command.split(b"\0"):  # HAProxy's paths have that name too
             raise DaemonUnreachable(f"process {pid} is not rosterd here: run this in the daemon's container")
         os.kill(pid, number)
     except OSError as error:

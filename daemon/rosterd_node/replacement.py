@@ -1,0 +1,103 @@
+"""`python -m rosterd_node.replacement STEP`: the questions that `examples/own-config/replace` puts to the new image.
+
+The steps of the handover itself are in `handover.py`. A step that fails prints why, and exits with 1.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Collection, Mapping
+from pathlib import Path
+
+from rosterd_node import stored_keyring
+from rosterd_node.agent_settings import keys_of, read_small_file
+from rosterd_node.container import FALSE, STABLE_ADDRESSES
+from rosterd_node.handover import StepError
+from rosterd_node.tags import BALANCER
+
+MEMBERS_WITHIN_S = 40.0
+"""Without a gossip key, an agent may take 30 s to dial the balancer."""
+POLL_S = 0.5
+
+
+def can_take_over() -> None:
+    """Fail if a container like this one would lose requests. The input is the running agent's keyring, or empty."""
+    running = sys.stdin.read().strip()
+    if found := obstacles(os.environ, keys_of(running)[0] if running else None):
+        raise StepError("\n".join(found))
+
+
+def obstacles(environ: Mapping[str, str], running_key: str | None) -> list[str]:
+    """Return what keeps a container with this environment from taking over, each with its remedy."""
+    found = []
+    if environ.get(STABLE_ADDRESSES, "true").lower() in FALSE:
+        found.append(
+            "without stable addresses, the new container would answer 503 until it has met the members: "
+            f'if your servers keep their addresses, set {STABLE_ADDRESSES}: "true" in the Compose file'
+        )
+    if (key := _key_at_start(environ)) == running_key:
+        return found
+    if key is None or running_key is None:
+        found.append(
+            "only one of the two containers has a gossip key: restore SERF_ENCRYPT_KEY_FILE in the Compose file"
+        )
+    else:
+        found.append(
+            "the new container would lack the gossip key that the cluster uses: set GOSSIP_KEY in .env to the first "
+            "key that `docker compose exec balancer cat /run/node/keyring` prints"
+        )
+    return found
+
+
+def _key_at_start(environ: Mapping[str, str]) -> str | None:
+    """Return the key that a new container would use; None if it would have none."""
+    if environ.get("SERF_ENCRYPT_KEY_FILE"):
+        return stored_keyring.read_start(environ).keys[0]
+    if environ.get("SERF_KEYRING_FILE"):
+        return keys_of(read_small_file(Path(environ["SERF_KEYRING_FILE"])))[0]
+    return None
+
+
+def await_members() -> None:
+    """Wait until the daemon sees the cluster. The input is the old container's `rosterd members --json`."""
+    before = alive_nodes(sys.stdin.read())
+    give_up_at = time.monotonic() + MEMBERS_WITHIN_S
+    while not is_same_cluster(before, now := alive_nodes(_members())):
+        if time.monotonic() >= give_up_at:
+            raise StepError(
+                f"after {MEMBERS_WITHIN_S:g} s it sees {len(before & now)} of the {len(before)} members that the old "
+                "one saw: check ADDRESS and SEEDS in .env"
+            )
+        time.sleep(POLL_S)
+
+
+def alive_nodes(members_json: str) -> frozenset[str]:
+    """Return the names of the alive members, except balancers; none if the daemon has not responded."""
+    members = json.loads(members_json)["members"] if members_json.strip() else []
+    return frozenset(each["name"] for each in members if each["status"] == "alive" and each["role"] != BALANCER)
+
+
+def is_same_cluster(before: Collection[str], now: Collection[str]) -> bool:
+    """Return whether most members are seen again. One join brings the whole list, but some may have left meanwhile."""
+    return not before or 2 * len({*before} & {*now}) > len(before)
+
+
+def _members() -> str:
+    command = ("rosterd", "members", "--json")
+    return subprocess.run(command, capture_output=True, text=True, timeout=MEMBERS_WITHIN_S, check=False).stdout  # noqa: S603
+
+
+def main(name: str) -> None:
+    steps = (can_take_over, await_members)
+    try:
+        {step.__name__: step for step in steps}[name]()
+    except (StepError, OSError, ValueError, subprocess.TimeoutExpired) as error:
+        sys.exit(str(error))
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
