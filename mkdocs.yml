@@ -35,6 +35,7 @@ nav:
   - HAProxy follows your Serf cluster:
       - Tutorial: docs/guide/tutorial.md
       - Coming from HAProxy: docs/setups/from-haproxy.md
+      - Running your balancer: docs/setups/running.md
       - Debian packages: docs/setups/debian.md
       - Manual installation: docs/setups/by-hand.md
       - Container images: docs/setups/images.md

@@ -40,6 +40,7 @@ LONGEST_FIRST = (
     "test_deploy.py",
     "test_upgrade.py",
     "test_moving_data.py",
+    "test_running.py",
     "test_hosts.py",
     "test_twins.py",
 )

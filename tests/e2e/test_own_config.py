@@ -1,88 +1,41 @@
 """examples/own-config and examples/own-image: the first quick start, the tutorial, and restarts of the balancer."""
 
-import json
-import re
 import shutil
 
 import pytest
 
 from compose import HOME
 from compose.containers.images import WHEELS
-from testbed.containers.hosts import run
 from testbed.containers.lab import needs_lab
 from testbed.containers.quick_start import documented, documented_with, failed
 from testbed.polling import until
-from tests.e2e.readme import until_served
+from tests.e2e.own_config import BALANCER, EXAMPLE, TEMPLATE, Site, build
 from tests.e2e.tutorial import Reader
 from tools.dist import build_rosterd
 
 pytestmark = needs_lab
 
-EXAMPLE = HOME / "examples" / "own-config"
 (START,) = documented("examples/own-config/README.md", "sh")
 LOOK_INSIDE = """
 docker compose exec balancer rosterd status
 docker compose exec balancer serf members
 docker compose exec balancer supervisorctl status
 """
-PROJECT = "rosterd-example"
-BALANCER = f"{PROJECT}-balancer-1"
-TEMPLATE = "rosterd/haproxy.cfg.j2"
 
 
-def build(folder):
-    image = f"rosterd-example-{folder.name}"
-    run("docker", "build", f"--tag={image}", str(folder))
-    return image
+def assert_signals_reload(lab, site):
+    """Each signal reloads HAProxy once, and restarts no program."""
 
+    def reloads():
+        return sum(line["event"] == "proxy.reloaded" for line in site.log())
 
-class Site:
-    """A host of its own for a copy of the example, which is in the folder `~/project`."""
-
-    def __init__(self, lab, balancer_image="rosterd-balancer", project=PROJECT):
-        self._lab = lab
-        self.host = lab.add("lb", {"rosterd-balancer": balancer_image, f"{project}-web": build(EXAMPLE / "web")})
-        self._folder = self.host.home / project
-
-    def copy_example(self):
-        shutil.copytree(EXAMPLE, self._folder)
-
-    def run(self, script):
-        return self._run_in(self._folder, script)
-
-    def run_in_clone(self, script):
-        """Run the commands with which a page copies the example. The fixture `images` has done their first line."""
-        clone = self.host.home / "clone"
-        shutil.copytree(EXAMPLE, clone / EXAMPLE.relative_to(HOME))
-        return self._run_in(clone, script.removeprefix("make images\n"))
-
-    def _run_in(self, folder, script):
-        plugins = 'DOCKER_CONFIG="${DOCKER_CONFIG:-$HOME/.docker}"'
-        return self.host.run(f"export {plugins} HOME={self.host.home} no_proxy=localhost; cd {folder}\n{script}")
-
-    def edit(self, name, pattern, replacement):
-        text, count = re.subn(pattern, replacement, (self._folder / name).read_text())
-        assert count
-        (self._folder / name).write_text(text)
-
-    def until_served(self, nodes=3):
-        until_served(self._lab, self.host, nodes)
-
-    def log(self):
-        """Return the balancer's log, of which each line must be JSON."""
-        lines = self.run(f"docker logs {self._folder.name}-balancer-1 2>&1").splitlines()
-        return [json.loads(line) for line in lines]
-
-    def restart(self):
-        self.run(f"docker restart {BALANCER}")
-
-    def replace_at_another_address(self):
-        """Replace the balancer's container, while a further container takes its address."""
-        address = f"docker exec {BALANCER} hostname -i"
-        before = self.run(address)
-        self.run("docker compose rm --stop --force balancer")
-        self.run(f"docker run -d --network {PROJECT}_default {PROJECT}-web sleep 600; docker compose up -d balancer")
-        assert self.run(address) != before
+    programs = site.run(f"docker exec {BALANCER} supervisorctl pid all")
+    with lab.stranger.traffic(site.host.address) as responses:
+        for count, name in enumerate(("HUP", "USR2"), reloads() + 1):
+            site.run(f"docker kill -s {name} {BALANCER}")
+            until(lambda count=count: reloads() == count, f"the reload after {name}")
+    assert failed(responses) == []
+    assert site.run(f"docker exec {BALANCER} supervisorctl pid all") == programs
 
 
 def test_tutorial_runs_as_printed_and_loses_no_request(lab):
@@ -123,6 +76,14 @@ def test_quick_start_serves_follows_edits_and_finds_its_nodes_after_restarts(lab
     site.edit(TEMPLATE, "    default_backend", r"    http-request deny if { path /private }\n\g<0>")
     until(lambda: lab.stranger.get(site.host.address, "shop/private").status == 403, "the edit")
 
+    assert_signals_reload(lab, site)
+    site.run(f"docker exec {BALANCER} test -f /etc/haproxy/errors/503.http")
+    refused = site.attempt("./replace")
+    assert (refused.returncode, "published ports" in refused.stderr) == (1, True)
+
+    site.run("docker compose exec balancer rosterd keys rotate")
+    site.host.restart_engine()  # after a signal, and with a key that the secret lacks
+    site.until_served()
     site.restart()
     site.until_served()
     site.run(f"docker kill {BALANCER}; docker start {BALANCER}")
@@ -137,7 +98,7 @@ def test_balancer_without_a_key_is_found_at_its_address_and_else_names_the_remed
     site = Site(lab)
     site.copy_example()
     site.edit("compose.yaml", "/run/secrets/gossip_key", '""')
-    site.edit("compose.yaml", r" -encrypt=.*|.*secrets:.*\n|  gossip_key:.*\n", "")
+    site.edit("compose.yaml", r".*secrets:.*\n|  gossip_key:.*\n", "")
     site.run("docker compose up -d --scale web=3")
     site.until_served()
     site.restart()
@@ -181,6 +142,8 @@ def test_own_image_logs_json_and_starts_haproxy_once(lab, tmp_path):
     supervised = site.run(f"docker exec {BALANCER} cat /var/log/rosterd/supervisord.log")
     assert supervised.count("spawned: 'haproxy'") == 1
     site.run(LOOK_INSIDE)
+    assert_signals_reload(lab, site)
+    site.run("docker compose exec balancer rosterd keys rotate")
     site.restart()
     site.until_served()
     log = site.log()

@@ -59,6 +59,8 @@ FLOWS: Final[Mapping[str, Flow]] = {
 
 TUTORIAL: Final = "docs/guide/tutorial.md"
 """It is in no flow: tests/e2e/test_own_config.py runs all of its commands on a Docker host."""
+RUNNING: Final = "docs/setups/running.md"
+"""Nor is this page, whose commands tests/e2e/test_running.py runs."""
 
 NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
     "takes minutes, and is a test of its own: CI runs it, or tests/examples/test_demo.py a part of it": (
@@ -113,6 +115,12 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "make dist",
         "install -Dt examples/own-image/wheels dist/rosterd-*.whl requirements/balancer.lock",
         "docker build -t my-balancer examples/own-image",
+    ),
+    "needs Docker hosts and web machines; tests/e2e/test_running.py has them": (
+        "install -d -m 700 /var/lib/serf",
+        """echo '["KEY"]' >/var/lib/serf/keyring""",
+        """echo '{"role": "web"}' >/var/lib/serf/tags.json""",
+        "systemctl restart serf",
     ),
     "needs a container engine, ports 80 and 443, and the reader's images": (
         "docker compose up -d",

@@ -19,7 +19,7 @@ from rosterd.settings import CheckSettings, Settings
 from rosterd_ctl.cli import app as rosterctl_app
 from testbed.markdown import Page, spans
 from tests.support.command_line import command_names
-from tests.support.documented import FLOWS, LANGUAGES, NOT_RUN, TUTORIAL, Command, commands_of, to_run
+from tests.support.documented import FLOWS, LANGUAGES, NOT_RUN, RUNNING, TUTORIAL, Command, commands_of, to_run
 from tests.support.mentions import SHIPPED, Mention, mentions, pointers
 from tools.generated_docs import documents
 
@@ -125,7 +125,7 @@ def test_each_command_of_the_pages_is_run_by_a_test_or_has_a_reason() -> None:
     assert len(listed) == sum(len(texts) for texts in NOT_RUN.values())
     shown = {command for page in PAGES for command in commands_of(page)}
     run = {command for flow in FLOWS.values() for command in to_run(flow)}
-    run.update(commands_of(Page(TREE / TUTORIAL)))
+    run.update(*(commands_of(Page(TREE / page)) for page in (TUTORIAL, RUNNING)))
     assert not {command for command in shown - run if command.text not in listed}
     assert not listed.keys() - {command.text for command in shown}, "no page shows them any more"
     assert all(to_run(flow) for flow in FLOWS.values())

@@ -1,0 +1,318 @@
+"""docs/setups/running.md as printed, and the script `replace` with its refusals and interruptions."""
+
+import csv
+import json
+import shutil
+import sys
+from contextlib import contextmanager
+from uuid import uuid4
+
+import pytest
+
+from compose import HOME
+from testbed.containers.lab import needs_lab
+from testbed.containers.quick_start import failed
+from testbed.markdown import Page
+from testbed.polling import until
+from tests.compat.releases import install
+from tests.e2e.own_config import BALANCER, EXAMPLE, TEMPLATE, Folder, Site
+from tests.e2e.released import images_of
+from tests.e2e.web_machines import APP_PORT, WebMachine, websocket
+from tests.support.documented import RUNNING
+
+pytestmark = [needs_lab, pytest.mark.minutes]
+
+FIRST_WITH_EXAMPLE = "93adad50"
+SETTINGS = "rosterd/rosterd.toml"
+READS_AND_WRITES = ("GET", "POST")
+STATS = "\nlisten stats\n    bind :1936\n    stats enable\n    stats uri /\n    stats admin if TRUE\n"
+BLOCK_GOSSIP = """table ip gossip {
+    chain in { type filter hook input priority 0; th dport { 7946, 7947 } drop; }
+    chain out { type filter hook output priority 0; th dport { 7946, 7947 } drop; }
+}"""
+RECEIVER = """
+from http.server import *
+class Handler(BaseHTTPRequestHandler):
+    def do_POST(self):
+        print(self.rfile.read(int(self.headers["Content-Length"])).decode(), flush=True)
+        self.send_response(204)
+        self.end_headers()
+HTTPServer(("127.0.0.1", 8098), Handler).serve_forever()
+"""
+
+
+class Balancer(Folder):
+    """The example in the host's network, with a statistics page."""
+
+    def set_up(self, example=EXAMPLE):
+        self.copy_example(example)
+        self.key = self.run("serf keygen").strip()
+        files = "COMPOSE_FILE=compose.yaml:host-network.yaml"
+        self.append(".env", f"GOSSIP_KEY={self.key}\n{files}\nADDRESS={self.host.address}\n")
+        self.edit("compose.yaml", r"(?m)^  web:\n(    .*\n)+", "")
+        self.edit(SETTINGS, "3000", str(APP_PORT))
+        self.append(TEMPLATE, STATS)
+        self.run("docker compose up -d --wait balancer")
+        return self
+
+    def rosterd(self, arguments):
+        return self.attempt(f"docker compose exec balancer rosterd {arguments}").stdout
+
+    def servers(self):
+        """Return the rows of HAProxy's own statistics, by the servers' names."""
+        table = self.host.attempt("curl -s --noproxy '*' 'http://127.0.0.1:1936/;csv'").stdout
+        rows = csv.DictReader(table.removeprefix("# ").splitlines())
+        return {row["svname"]: row for row in rows if row["pxname"] == "web" and row["svname"] != "BACKEND"}
+
+    def until_states(self, **states):
+        def present():
+            return {name: row["status"] for name, row in self.servers().items()}
+
+        until(
+            lambda: present() == states,
+            f"the servers {states}",
+            60,
+            details=lambda: self.rosterd("status"),
+            every_s=0.3,
+        )
+
+    def drain_on_statistics_page(self, server):
+        self.run(f"curl -fs --noproxy '*' -d 's={server}&action=drain&b=web' http://127.0.0.1:1936/")
+
+    def build_new_image(self):
+        dockerfile = f"FROM rosterd-balancer\nLABEL build={uuid4().hex}"
+        self.run(f"echo '{dockerfile}' | DOCKER_BUILDKIT=0 docker build -t rosterd-balancer -")
+
+    def containers(self):
+        """Return the id of each container, by its name."""
+        return dict(map(str.split, self.run("docker ps --all --format '{{.Names}} {{.ID}}'").splitlines()))
+
+    def runs_present_image(self):
+        image = self.run("docker image inspect --format '{{.Id}}' rosterd-balancer")
+        return self.run(f"docker inspect --format '{{{{.Image}}}}' {BALANCER}") == image
+
+    def until_one_container(self):
+        until(
+            lambda: list(self.containers()) == [BALANCER],
+            "one container",
+            60,
+            details=lambda: str(self.containers()),
+            every_s=0.5,
+        )
+
+    def assert_refused(self, reason):
+        before, done = self.containers(), self.attempt("./replace")
+        assert done.returncode == 1, done.stderr
+        assert reason in done.stderr
+        assert self.containers() == before
+
+    def signal_replace(self, name, when):
+        """Start the script, and signal its process group at a moment, as a terminal does. Return its exit code."""
+        lines = (
+            "env --default-signal setsid ./replace >replace.log 2>&1 & pid=$!",
+            f"until {when}; do kill -0 $pid; sleep 0.1; done",
+            f"kill -{name} -$pid; wait $pid",
+        )
+        return self.attempt("\n".join(lines)).returncode
+
+
+class Reader:
+    """Takes the page's blocks in their order, and counts the failed requests of each section."""
+
+    def __init__(self, responses):
+        self.unread = list(Page(HOME / RUNNING).blocks)
+        self.failures = {}
+        self._responses = responses
+
+    @contextmanager
+    def section(self, anchor):
+        blocks = [block.text for block in self.unread if block.anchor == anchor]
+        self.unread = [block for block in self.unread if block.anchor != anchor]
+        with self.step(anchor):
+            yield blocks
+
+    @contextmanager
+    def step(self, name):
+        first = len(self._responses)
+        yield
+        until(lambda: len(self._responses) > first + 10, "some requests")
+        during = self._responses[first:]
+        self.failures[name] = failed(during)
+        print(f"{name}: {len(self.failures[name])} of {len(during)} requests failed")  # noqa: T201  for `pytest -s`
+
+
+def set_up_alerts(reader, balancer):
+    with reader.section("alerts") as (_, settings, test):
+        balancer.run(f"{sys.executable} -c '{RECEIVER}' >messages 2>/dev/null &")
+        balancer.append("rosterd/notify-urls", "json://127.0.0.1:8098/\n")
+        balancer.run("chown 900 rosterd/notify-urls; chmod 600 rosterd/notify-urls")
+        balancer.append(SETTINGS, settings)
+        balancer.run(test)
+        assert balancer.host.name in json.loads((balancer.path / "messages").read_text())["title"]
+
+
+def keep_a_machine_out(reader, balancer, web2):
+    """It stays out across its reboot, a reload and a new image."""
+    with reader.section("take-a-machine-out") as (drain, ready):
+        balancer.run(drain)
+        web2.shut_down()
+        balancer.until_states(web1="UP")
+        web2.boot()
+        balancer.until_states(web1="UP", web2="DRAIN")
+    with reader.section("reload") as (reload,):
+        balancer.run(reload)
+        until(lambda: any(line["event"] == "proxy.reloaded" for line in balancer.log()), "the reload")
+    with reader.section("a-new-image") as (replace,):
+        balancer.build_new_image()
+        balancer.run(replace)
+        assert balancer.runs_present_image()
+        assert len(balancer.containers()) == 2, "the old container has the WebSocket"
+        balancer.until_states(web1="UP", web2="DRAIN")
+        assert balancer.servers()["web2"]["stot"] == "0"
+        balancer.run(ready)
+        balancer.until_states(web1="UP", web2="UP")
+
+
+def add_balancers(reader, first, second, client):
+    with reader.section("a-second-balancer") as (variables, start):
+        first.run(f"cp -a . {second.path}")
+        addresses = variables.replace("10.0.0.20", second.host.address).replace("10.0.0.10", first.host.address)
+        second.edit(".env", "ADDRESS=.*\n", addresses)
+        second.run(start)
+        second.until_states(web1="UP", web2="UP")
+        assert client.get(second.host.address).status == 200
+    with reader.section("two-instances-on-a-machine") as (variables, start):
+        further = Balancer(first.host, "further")
+        first.run(f"cp -a . {further.path}")
+        further.edit(".env", "COMPOSE_FILE=.*\n", variables.replace("10.0.0.10", first.host.address))
+        further.edit(TEMPLATE, r"bind :(\d+)", r"bind :1\1")
+        further.run(start)
+        until(lambda: client.get(first.host.address, port=180).status == 200, "the second instance")
+        first.run("docker compose exec balancer rosterd status --check")
+
+
+def check_in_ci(reader, balancer, runner):
+    with reader.section("a-check-in-ci") as (check,):
+        checkout = Balancer(runner, "checkout")
+        shutil.copytree(balancer.path, checkout.path, ignore=shutil.ignore_patterns(".env", "notify-urls"))
+        checkout.run(check)
+        checkout.edit(TEMPLATE, "global\n", "global\n    uid 200\n")
+        assert checkout.attempt(check).returncode
+
+
+def test_page_runs_as_printed_and_loses_no_request(lab):
+    first = Balancer(lab.add("lb1", ["rosterd-balancer"], newest=True)).set_up()
+    second = Balancer(lab.add("lb2", ["rosterd-balancer"]))
+    balancers = (first.host, second.host)
+    WebMachine(lab, "web1", first.key, balancers)
+    first.until_states(web1="UP")
+    with (
+        websocket(lab.stranger, first.host.address) as echoes,
+        lab.stranger.traffic(first.host.address, methods=READS_AND_WRITES) as responses,
+    ):
+        reader = Reader(responses)
+        web2 = WebMachine(lab, "web2", first.key, balancers)
+        first.until_states(web1="UP", web2="UP")
+        set_up_alerts(reader, first)
+        keep_a_machine_out(reader, first, web2)
+        with reader.section("a-new-gossip-key") as (rotate,):
+            first.run(rotate)
+            assert first.key not in (first.path / ".env").read_text()
+        add_balancers(reader, first, second, lab.stranger)
+        check_in_ci(reader, first, second.host)
+        with reader.step("blocked gossip"):
+            first.run(f"nft '{BLOCK_GOSSIP}'")
+            until(lambda: first.rosterd("members --state failed").count("web") >= 2, "failed members", 120, every_s=2)
+    assert not reader.unread
+    assert not any(reader.failures.values())
+    assert failed(responses) == []
+    assert all(echoes)
+    until(lambda: "retired" not in str(first.containers()), "the old container's end", 60, every_s=0.5)
+
+
+@pytest.fixture(scope="module")
+def release(images, tmp_path_factory):  # noqa: ARG001  they fill the build cache
+    installed = install(FIRST_WITH_EXAMPLE, tmp_path_factory.mktemp("release"))
+    images_of(installed)
+    return installed
+
+
+def test_copy_of_the_released_example_works_with_this_image(lab, release):
+    example = release.tree / EXAMPLE.relative_to(HOME)
+    site = Site(lab, example=example)
+    site.copy_example(example)
+    site.run('echo "GOSSIP_KEY=$(serf keygen)" >.env; docker compose up -d --scale web=2')
+    site.until_served(2)
+    site.run("docker compose run --rm balancer rosterd check --strict")
+    site.restart()
+    site.until_served(2)
+
+
+def test_released_balancer_is_replaced_once_that_is_safe(lab, release):
+    host = lab.add("lb", {"rosterd-balancer": "released-balancer", "present": "rosterd-balancer"})
+    balancer = Balancer(host).set_up(release.tree / EXAMPLE.relative_to(HOME))
+    for name in ("web1", "web2"):
+        WebMachine(lab, name, balancer.key, [host])
+    balancer.until_states(web1="UP", web2="UP")
+    balancer.drain_on_statistics_page("web2")
+    with (
+        websocket(lab.stranger, host.address) as echoes,
+        lab.stranger.traffic(host.address, methods=READS_AND_WRITES) as responses,
+    ):
+        balancer.run("docker compose exec balancer rosterd keys rotate --keyring /run/node/keyring")
+        balancer.run(f"docker tag present rosterd-balancer; cp {EXAMPLE}/replace .")
+        balancer.assert_refused("stable addresses")
+        shutil.copy(EXAMPLE / "host-network.yaml", balancer.path)
+        balancer.assert_refused("gossip key")
+        (key,) = json.loads(balancer.run("docker compose exec balancer cat /run/node/keyring"))
+        balancer.edit(".env", "GOSSIP_KEY=.*", f"GOSSIP_KEY={key}")
+
+        balancer.run("./replace")
+        assert balancer.runs_present_image()
+        balancer.until_states(web1="UP", web2="DRAIN")
+        assert balancer.servers()["web2"]["stot"] == "0"
+        assert balancer.run("docker compose exec balancer serf members -status alive").count("role=web") == 2
+    assert failed(responses) == []
+    assert all(echoes)
+    balancer.until_one_container()
+
+
+IS_PAUSED = f"docker exec {BALANCER} test -S /var/lib/rosterd/handover.sock"
+IS_TRIED = '[ "$(docker ps --quiet --filter label=com.docker.compose.oneoff=False | wc -l)" = 2 ]'
+
+
+def test_failed_or_interrupted_replacement_leaves_one_balancer(lab):
+    balancer = Balancer(lab.add("lb", ["rosterd-balancer"])).set_up()
+    WebMachine(lab, "web1", balancer.key, [balancer.host])
+    balancer.until_states(web1="UP")
+    original = balancer.containers()
+    with lab.stranger.traffic(balancer.host.address, methods=READS_AND_WRITES) as responses:
+        balancer.edit("host-network.yaml", "      NODE_ADDRESS", "      SERF_TAGS: no tag\n      NODE_ADDRESS")
+        balancer.assert_refused("serf cannot run")
+        balancer.edit("host-network.yaml", ".*SERF_TAGS.*\n", "")
+
+        balancer.build_new_image()
+        assert balancer.signal_replace("INT", IS_TRIED) == 1
+        assert balancer.containers() == original
+        balancer.run("docker compose exec balancer rosterd status")
+
+        balancer.signal_replace("KILL", IS_PAUSED)
+        balancer.run("./replace")
+        assert balancer.runs_present_image()
+        balancer.until_one_container()
+    assert failed(responses) == []
+
+    balancer.build_new_image()
+    balancer.signal_replace("KILL", IS_TRIED)
+    balancer.host.kill()
+    balancer.host.boot()
+    balancer.until_states(web1="UP")
+    balancer.run("./replace")
+    assert balancer.runs_present_image()
+    balancer.until_one_container()
+    assert balancer.run(f"docker inspect --format '{{{{.HostConfig.RestartPolicy.Name}}}}' {BALANCER}") == "always\n"
+
+    replaced = balancer.containers()
+    balancer.run("./replace; docker compose up -d")
+    assert balancer.containers() == replaced
+    balancer.until_states(web1="UP")
