@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from rosterd_node.agent_settings import keys_of, read_small_file
-from rosterd_node.container import replace_key
+from rosterd_node.serf_agent import write_private
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -56,7 +56,7 @@ def read_start(environ: Mapping[str, str]) -> Start:
     if not environ.get(VARIABLE):
         return Start(secret)
     keyring = Path(environ[VARIABLE])
-    last_digest = _text_of(_own_digest_file(environ)) or _text_of(_digest_file(keyring))
+    last_digest = _digest_in(_own_digest_file(environ)) or _digest_in(_digest_file(keyring))
     return Start(secret, _stored_keys(keyring), last_digest)
 
 
@@ -69,12 +69,11 @@ def prepare(environ: Mapping[str, str]) -> Path:
         secret_file = environ["SERF_ENCRYPT_KEY_FILE"]
         raise ValueError(f"{secret_file} has no gossip key: write the output of `serf keygen` into it") from None
     if start.keys != tuple(start.stored):
-        replace_key(keyring, json.dumps(start.keys))
-    keyring.chmod(0o600)  # the agent writes it
+        write_private(keyring, start.keys)
     if start.has_new_secret:
-        replace_key(_digest_file(keyring), digest_of(start.secret))
-    if _text_of(_own_digest_file(environ)) != digest_of(start.secret):
-        replace_key(_own_digest_file(environ), digest_of(start.secret))
+        write_private(_digest_file(keyring), digest_of(start.secret))
+    if _digest_in(_own_digest_file(environ)) != digest_of(start.secret):
+        write_private(_own_digest_file(environ), digest_of(start.secret))
     return keyring
 
 
@@ -97,5 +96,5 @@ def _own_digest_file(environ: Mapping[str, str]) -> Path:
     return _digest_file(Path(environ["NODE_RUN"]) / "keyring")
 
 
-def _text_of(path: Path) -> str:
-    return read_small_file(path) if path.exists() else ""
+def _digest_in(path: Path) -> str:
+    return read_small_file(path).strip('"') if path.exists() else ""

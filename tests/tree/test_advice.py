@@ -30,11 +30,13 @@ WITHOUT_ROSTERCTL = (
     *(f"rosterd_node/{name}.py" for name in ("command", "joining", "local_agent", "machine", "verdicts")),
     "rosterd/releases/script.py",
     "rosterd_node/registrar/sidecars/",
+    "rosterd_node/replacement.py",
 )
 REFERENCE = ("rosterd/cli/commands.py", "rosterd/settings/", "rosterd/services/rules.py", "rosterd/services/spec.py")
 """The manual is generated from their descriptions."""
 NO_COUNTERPART = {
     "rosterd/api/server_remedies.py": {"docker compose logs registrar", "docker ps --all", "docker logs"},  # sidecars
+    "rosterd/cli/queries.py": {"docker exec"},  # a retired container
     "rosterd/releases/deploy/preparing.py": {"rosterd roll"},
     "rosterd/serf/keys.py": {"rosterd init"},
     "rosterd_node/container.py": {"docker rm"},

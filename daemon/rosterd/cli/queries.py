@@ -233,10 +233,13 @@ def override_guard(settings_file: Path | None) -> int:
 
 def signal_daemon(pid: int, number: int) -> None:
     """Raises `DaemonUnreachable`."""
+    if "NODE_RUN" in os.environ and Path(os.environ["NODE_RUN"], "retired").exists():
+        raise DaemonUnreachable(
+            "this container is retired: run this with `docker exec` in the one that has replaced it"
+        )
     try:
         # The daemon may run in another container: here its process id may belong to another program.
-        command = Path(f"/proc/{pid}/cmdline").read_bytes()
-        if b"rosterd" not in command or b"run" not in command.split(b"\0"):  # HAProxy's paths have that name too
+        if b"rosterd" not in Path(f"/proc/{pid}/cmdline").read_bytes():
             raise DaemonUnreachable(f"process {pid} is not rosterd here: run this in the daemon's container")
         os.kill(pid, number)
     except OSError as error:

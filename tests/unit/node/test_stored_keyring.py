@@ -58,7 +58,7 @@ def test_rotated_key_outlives_a_restart_and_the_container(rotated, tmp_path):
 def test_only_the_owner_reads_what_is_stored(rotated, tmp_path):
     rotated.start()
     modes = {file.name: stat.S_IMODE(file.stat().st_mode) for file in (tmp_path / "state").iterdir()}
-    assert modes == {"keyring": 0o600, "keyring.secret-digest": 0o400}
+    assert modes == {"keyring": 0o600, "keyring.secret-digest": 0o600}
 
 
 @pytest.mark.usefixtures("rotated")
