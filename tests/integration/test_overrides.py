@@ -48,3 +48,28 @@ def test_file_is_followed_and_a_mistake_in_it_is_no_outage_after_a_restart(balan
 
     file.unlink()
     until_routed(balancer, "one", "two")
+
+
+def test_key_that_a_variable_overrides_is_named_without_its_values(tmp_path):
+    with Balancer(tmp_path, {"policy": {"hold_s": 4711, "stable_addresses": True}}) as balancer:
+        daemon = balancer.daemon
+        daemon.environ = {
+            "ROSTERD_POLICY__HOLD_S": "471.2",
+            "ROSTERD_POLICY__STABLE_ADDRESSES": "true",
+            "ROSTERD_SERF__SEEDS": "[]",
+        }
+        balancer.start()
+        assert daemon.only_event("settings.key_overridden")["key"] == "policy.hold_s"
+
+        mark = daemon.mark()
+        balancer.write_settings({"serf": {"seeds": ["192.0.2.99"]}})
+        assert daemon.only_event("settings.key_overridden", mark)["by"] == "ROSTERD_SERF__SEEDS"
+        checked = daemon.command("check")
+        said = f"{checked.stderr}{daemon.events('settings.key_overridden')}".replace(str(tmp_path), "")
+        assert (checked.returncode, "policy.hold_s" in checked.stderr, "serf.seeds" in checked.stderr) == (
+            0,
+            True,
+            True,
+        )
+        assert [word for word in ("192.0.2.99", "stable_addresses") if word in said] == []
+        assert "471" not in checked.stderr.replace(str(tmp_path), "")

@@ -373,12 +373,21 @@ def load_notify(path: Path | None) -> NotifySettings:
 def _load_section(path: Path | None, name: str, model: type[SectionT]) -> SectionT:
     files = _files(path)
     try:
-        sources = [*(copy.deepcopy(dict(each)) for each in files.values()), from_variables(os.environ)]
-        for source in sources:
-            compat.rename_settings(source)
+        sources = map(_renamed, (*files.values(), from_variables(os.environ)))
         return model.model_validate(reduce(overridden, sources).get(name, {}))
     except ValidationError as error:
         raise SettingsError(tuple(Mistakes(files, frozenset(os.environ)).sentences(error, name))) from error
+
+
+def read_sources(path: Path | None) -> tuple[dict[Path, dict[str, Any]], dict[str, Any]]:
+    """Return the keys of each file and those of the variables, under their current names. Raises `SettingsError`."""
+    return {file: _renamed(content) for file, content in _files(path).items()}, _renamed(from_variables(os.environ))
+
+
+def _renamed(content: Mapping[str, Any]) -> dict[str, Any]:
+    renamed = copy.deepcopy(dict(content))
+    compat.rename_settings(renamed)
+    return renamed
 
 
 def _read_overrides() -> Overrides:

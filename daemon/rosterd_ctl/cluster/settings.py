@@ -134,6 +134,7 @@ def check(engine: Engine, image: str, files: Files) -> None:
         environment=[
             f"ROSTERD_OVERRIDES={overrides}",
             "ROSTERD_SERF__AUTH_KEY_FILE",  # it has no agent
+            "ROSTERD_POLICY__STABLE_ADDRESSES=true",  # as on a host, and unlike the image
             f"{BY_ROSTERCTL}=1",
         ],
         host_config=api.create_host_config(network_mode="none", log_config=LogConfig(type="json-file")),
