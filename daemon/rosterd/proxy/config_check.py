@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from rosterd.errors import ConfigRefused, ProxyBinaryError
+from rosterd.proxy.config_text.diagnostics import advice_for_names, with_remedies
 from rosterd.proxy.config_text.state_file import INIT_ADDR
 from rosterd.proxy.runtime_api.master import parse_messages
 
@@ -60,7 +61,8 @@ async def check(
         async with asyncio.timeout(deadline_s):
             code, output = await _run(binary, "-W", "-c", "-f", _absolute(path), directory=directory)
     except TimeoutError:
-        raise ProxyBinaryError(f"'{binary} -c' did not end within {deadline_s:g} s and was killed") from None
+        remedy = f"if it waits for DNS to resolve a server's name, {advice_for_names(with_resolvers=True)}"
+        raise ProxyBinaryError(f"'{binary} -c' did not end within {deadline_s:g} s and was killed; {remedy}") from None
     except OSError as error:
         reason = error.strerror or error
         raise ProxyBinaryError(f"'{binary}' (proxy.binary) cannot be run: {reason}; is haproxy installed?") from error
@@ -72,7 +74,8 @@ async def check(
         reasons = messages.alerts or messages.warnings  # 3.2 gives a warning for some mistakes that it rejects
         if any("zero-warning" in alert for alert in messages.alerts):
             reasons = (*messages.warnings, *messages.alerts)
-        raise ConfigRefused("\n".join(reasons) or output.strip() or f"haproxy -c ended with code {code}")
+        message = "\n".join(reasons) or output.strip() or f"haproxy -c ended with code {code}"
+        raise ConfigRefused(with_remedies(message))
     return messages.warnings
 
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import NamedTuple
 
 from rosterd.proxy.config_text.lines import ConfigLine, ConfigSection, section_texts
@@ -50,7 +52,20 @@ class Proxy:
     def options_of(self, server: ConfigLine) -> list[str]:
         """Return the options of a `server` line, after those of the `default-server` lines above it."""
         above = (line for line in self.all("default-server") if line.number < server.number)
-        return [*(word for line in above for word in line.words[1:]), *server.words[3:]]
+        return [*(word for line in above for word in line.words[1:]), *_from_address(server)[1:]]
+
+    def value_of(self, server: ConfigLine, option: str) -> str:
+        """Return the value of a server's option; empty if it has none."""
+        return dict(pairwise(self.options_of(server))).get(option, "")
+
+    @staticmethod
+    def address_of(server: ConfigLine) -> str:
+        return "".join(_from_address(server)[:1])
+
+
+def _from_address(server: ConfigLine) -> Sequence[str]:
+    """Return the address of a `server` or `server-template` line, and its options."""
+    return server.words[3 if server.words[0] == "server-template" else 2 :]
 
 
 def proxies_in(text: str) -> list[Proxy]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import pairwise
 
 from rosterd.config.review.proxies import Finding, Proxy
 from rosterd.config.template_variables import SAMPLES
@@ -18,7 +17,7 @@ def unequal_weights(proxy: Proxy, service: ServiceSettings) -> Iterator[Finding]
     """Yield a finding if a member would get more requests than each server of the template, or fewer than each."""
     weights = {}
     for line in _active(proxy, _fixed(proxy)):
-        weight = _value(proxy, line, "weight") or _HAPROXYS_WEIGHT
+        weight = proxy.value_of(line, "weight") or _HAPROXYS_WEIGHT
         if weight.isdecimal():
             weights[_name(line)] = int(weight)
     if not weights or not _active(proxy, _members(proxy)) or proxy.value("balance") == "first":
@@ -38,7 +37,7 @@ def missing_cookies(proxy: Proxy) -> Iterator[Finding]:
     cookie = proxy.last("cookie")
     if cookie is None or "dynamic" in cookie.words or not proxy.is_http:
         return
-    values = [_value(proxy, line, "cookie") for line in _members(proxy)]
+    values = [proxy.value_of(line, "cookie") for line in _members(proxy)]
     if len(set(values)) < len(values):
         cause = "all members have the same value" if all(values) else "no member has a value"
         yield Finding(
@@ -95,8 +94,4 @@ def _fixed(proxy: Proxy) -> list[ConfigLine]:
 def _active(proxy: Proxy, servers: list[ConfigLine]) -> list[ConfigLine]:
     """Return the servers that get requests while all are up."""
     enabled = (line for line in servers if {"backup", "disabled"}.isdisjoint(proxy.options_of(line)))
-    return [line for line in enabled if _value(proxy, line, "weight") != "0"]
-
-
-def _value(proxy: Proxy, server: ConfigLine, option: str) -> str:
-    return dict(pairwise(proxy.options_of(server))).get(option, "")
+    return [line for line in enabled if proxy.value_of(line, "weight") != "0"]

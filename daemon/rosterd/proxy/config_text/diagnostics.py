@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from rosterd.escaping import without_hashes
+from rosterd.proxy.config_text.state_file import INIT_ADDR
 
 MAX_LINES = 5
 """Lines that an explanation quotes."""
@@ -23,6 +24,26 @@ _JOINED = ("{%-", "{{-")
 
 _MIN_LITERAL = 4
 """Literal characters that a template line needs; with fewer it would match too many lines of the text."""
+
+
+_UNRESOLVED = "could not resolve address"
+
+
+def advice_for_names(*, with_resolvers: bool) -> str:
+    """Return how to write a server by host name, so that HAProxy accepts the file while the name does not resolve."""
+    # With the variable, `haproxy -c` never waits for DNS, and a reload keeps the last address.
+    option = f'init-addr "${{{INIT_ADDR}-last,libc,none}}"'
+    if not with_resolvers:
+        return f"write `{option}` on each such server line"
+    section = "add a section `resolvers dns` with the line `parse-resolv-conf`"
+    return f"write `{option} resolvers dns` on each such server line, and {section}"
+
+
+def with_remedies(message: str) -> str:
+    """Return HAProxy's reason for refusing a configuration, followed by a remedy if one is known."""
+    if _UNRESOLVED not in message:
+        return message
+    return f"{message}\nto keep the sites up while a name does not resolve, {advice_for_names(with_resolvers=True)}"
 
 
 def explain(message: str, path: str, text: str, template: str) -> str:

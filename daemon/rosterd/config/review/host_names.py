@@ -1,0 +1,40 @@
+"""Finds servers by host name with which HAProxy refuses the whole configuration once that name stops resolving."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container, Iterator
+
+from rosterd.config.review.proxies import Finding, Proxy
+from rosterd.proxy.config_text.diagnostics import advice_for_names
+from rosterd.proxy.config_text.lines import ConfigLine
+
+_HOST_NAME = re.compile(r"(?:(?:ip|tcp)v?[46]?@)?([\w.-]*[A-Za-z][\w.-]*)(?::[+-]?\d*)?")
+_LOCAL = re.compile(r"(.*\.)?localhost\.?")
+_MAY_FAIL = frozenset({"last", "libc"})
+"""The other methods of `init-addr` are `none` and a literal address."""
+
+
+def needed_names(proxy: Proxy) -> dict[str, ConfigLine]:
+    """Return the host names without which HAProxy does not start, each with its first line."""
+    names: dict[str, ConfigLine] = {}
+    for line in (*proxy.all("server"), *proxy.all("server-template")):
+        found = _HOST_NAME.fullmatch(proxy.address_of(line).lower())
+        methods = proxy.value_of(line, "init-addr") or "libc"
+        if found and not _LOCAL.fullmatch(found[1]) and _MAY_FAIL.issuperset(methods.split(",")):
+            names.setdefault(found[1], line)
+    return names
+
+
+def fatal_names(proxy: Proxy, in_dns: Container[str]) -> Iterator[Finding]:
+    """Yield one finding for all such names of a section. `resolvers` can follow only those that are `in_dns`."""
+    names = needed_names(proxy)
+    if not names:
+        return
+    unfollowed = [name for name, line in names.items() if not proxy.value_of(line, "resolvers")]
+    with_resolvers = bool(unfollowed) and all(name in in_dns for name in unfollowed)
+    yield Finding(
+        f"in {proxy.title}, if the name {' or '.join(names)} stops resolving, HAProxy refuses the whole file, and no "
+        f"site is up after a restart: {advice_for_names(with_resolvers=with_resolvers)}",
+        next(iter(names.values())).text,
+    )
