@@ -6,6 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from rosterd.cli import app
+from testbed.loopback import free_address
 from tests.support.rendering import extending
 
 FILE = """\
@@ -17,7 +18,7 @@ defaults
     timeout client 5s
     timeout server 5s
 frontend www
-    bind 127.0.0.1:8080
+    bind ADDRESS:8080
     FRONTEND
     default_backend web
 backend web
@@ -30,8 +31,11 @@ OLD = "server old1 192.0.2.51:80 check"
 
 
 @pytest.fixture
-def warnings(tmp_path):
-    def check(template=FILE, keys="", code=0, **places):
+def check(tmp_path):
+    """Other tests may listen on the same ports, so the file has an address of its own."""
+
+    def run(template=FILE, keys="", options=(), **places):
+        template = template.replace("ADDRESS", free_address())
         for place in "GLOBAL", "FRONTEND", "BACKEND", "OPTIONS":
             template = template.replace(place, places.get(place, ""))
         file, settings = tmp_path / "t.j2", tmp_path / "rosterd.toml"
@@ -41,12 +45,20 @@ def warnings(tmp_path):
             f'[proxy]\ntemplate_file = "{file}"\n'
             f'master_socket = "{tmp_path}/master.sock"\n[[services]]\nname = "web"\n{keys}\n'
         )
-        result = CliRunner().invoke(app, ["check", "--settings", str(settings)])
+        return CliRunner().invoke(app, ["check", *options, "--settings", str(settings)])
+
+    return run
+
+
+@pytest.fixture
+def warnings(check, tmp_path):
+    def of_template(code=0, **case):
+        result = check(**case)
         assert result.exit_code == code, result.output
-        start = f"rosterd: warning: {file}"
+        start = f"rosterd: warning: {tmp_path / 't.j2'}"
         return [line.removeprefix(start) for line in result.stderr.splitlines() if line.startswith(start)]
 
-    return check
+    return of_template
 
 
 @pytest.mark.parametrize(
@@ -56,11 +68,13 @@ def warnings(tmp_path):
         {"GLOBAL": "zero-warning"},
         {"GLOBAL": "daemon\nhard-stop-after 30s", "BACKEND": "balance source\nhash-type consistent"},
         {"BACKEND": OLD, "keys": "weight = 1"},
+        {"template": FILE + "backend old\nserver a localhost:80\nserver b unix@/run/b\nserver c ipv6@fe::a:80\n"},
+        {"template": FILE + "backend old\ndefault-server init-addr none\nserver-template a 2 a.invalid:80\n"},
         {"BACKEND": f"default-server weight 100\n{OLD}\nserver sorry 192.0.2.52:80 weight 1 backup"},
         {
             "FRONTEND": '{% include "rosterd:json-log" %}',
             "keys": "[[services]]\nname = 'db'\nmode = 'tcp'",
-            "template": FILE + 'listen db\nbind 127.0.0.1:5432\nmode tcp\n{% include "rosterd:json-tcp-log" %}\n'
+            "template": FILE + 'listen db\nbind ADDRESS:5432\nmode tcp\n{% include "rosterd:json-tcp-log" %}\n'
             "{% for server in services.db.servers %}\n{{ server.line }}\n{% endfor %}\n",
         },
         {
@@ -129,6 +143,25 @@ def test_each_line_that_prevents_a_start_is_named_also_beside_an_error(warnings,
     )
     found = warnings(GLOBAL="\n".join(lines), FRONTEND="bind 192.0.2.77:8080", OPTIONS=options, code=code)
     assert [int(line.split(":")[1]) for line in found] == [2, 3, 4, 5, 6, 14]
+
+
+@pytest.mark.parametrize(
+    ("case", "can_start"),
+    [
+        ({"BACKEND": OLD}, True),
+        ({"GLOBAL": "uid 20000"}, False),
+        ({"template": extending(), "keys": "mode = 'tcp'\nbind = '192.0.2.77:5432'"}, False),
+    ],
+)
+def test_strict_fails_only_if_haproxy_could_not_start(check, case, can_start):
+    result = check(options=["--strict"], **case)
+    assert (result.exit_code, "are valid" in result.stdout) == (0 if can_start else 6, can_start), result.output
+
+
+def test_file_that_cannot_start_is_not_called_valid(check):
+    result = check(GLOBAL="uid 20000")
+    assert (result.exit_code, "are valid" in result.output) == (0, False)
+    assert "will not start" in result.output.splitlines()[-1]
 
 
 @pytest.mark.parametrize("mode", ["http", "tcp"])

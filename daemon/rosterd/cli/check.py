@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 import click
@@ -16,7 +18,7 @@ from rosterd.certificates.admission import Admission, uncovered
 from rosterd.certificates.changes import Wanted, covers
 from rosterd.certificates.folder import NOTHING_FOUND
 from rosterd.cli.dry_run import check_against_daemon, revision_of
-from rosterd.cli.review import CANNOT_START, review
+from rosterd.cli.review import review
 from rosterd.config.files import load_within
 from rosterd.config.ignored_settings import ignored_settings
 from rosterd.config.older_templates import outdated_lines
@@ -28,6 +30,7 @@ from rosterd.config.rule_files import ignored_heads
 from rosterd.config.template_types import Loops
 from rosterd.config.template_variables import SAMPLES, in_each_service
 from rosterd.errors import (
+    ProxyError,
     SerfError,
 )
 from rosterd.haproxy_check import check_texts
@@ -39,13 +42,18 @@ from rosterd.proxy.config_text.state_file import reads_server_state
 from rosterd.serf.rpc import gossip_encryption
 from rosterd.services.routes import unintended_default
 from rosterd.settings import Settings, doubtful_values, ignored_variables
+from rosterd.settings.overridden_keys import overridden_keys
+from rosterd.system.file_reader import FilesHang, read_within
 
 AGENT_WITHIN_S = 1.0
 """How long `check` waits for the agent; without a response, it checks the files alone."""
 
 
-def check(settings_file: Path | None, child: RenderChild) -> int:
-    """Read settings and template, and let `haproxy -c` check the rendered text, without servers and with samples."""
+def check(settings_file: Path | None, child: RenderChild, *, is_strict: bool = False) -> int:
+    """Read settings and template, and let `haproxy -c` check the rendered text, without servers and with samples.
+
+    With `is_strict`, it is an error too if HAProxy could not start here.
+    """
     renderer = Renderer(child)
     loaded = load_within(settings_file)
     revision = asyncio.run(revision_of(loaded, settings_file, renderer))
@@ -59,8 +67,10 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     samples = [in_each_service(sampled.services, servers) for servers in ((), SAMPLES)]
     texts = [asyncio.run(_text_of(renderer, sampled, backends)) for backends in samples]
     # An error ends the command, so these come first: one run shows all that a file needs.
-    findings = asyncio.run(review(renderer, sampled)) if revision.template.has_own_lines else []
-    _warn(findings)
+    obstacles, warnings = asyncio.run(review(renderer, sampled, is_strict=is_strict))
+    _warn((*obstacles, *warnings))
+    with suppress(FilesHang):
+        _warn(map(str, read_within(partial(overridden_keys, settings_file))))
     revision.check_rules()
     check_against_daemon(revision)
     of_haproxy = check_texts(loaded.proxy, texts, revision.template.source, certificates.copies)
@@ -71,9 +81,10 @@ def check(settings_file: Path | None, child: RenderChild) -> int:
     loops = Loops(frozenset(sampled.table.by_name), sampled.variables(samples[1]).services)
     if why := asyncio.run(renderer.separated(sampled, sampled.without_servers, loops)).obstacle:
         click.echo(f"note: each change renders the whole template, which is slow with thousands of servers: {why}")
+    if obstacles:
+        click.echo("rosterd: HAProxy will not start until you remove the causes that are named first above", err=True)
+        return ProxyError.exit_code if is_strict else 0
     click.echo(f"settings, template {loaded.proxy.template_file} and the configuration made from them are valid")
-    if any(CANNOT_START in each for each in findings):
-        click.echo("rosterd: HAProxy will not start until you change the lines that are named first above", err=True)
     return 0
 
 

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import suppress
+import asyncio
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from ipaddress import IPv4Address
+from typing import NamedTuple
 
 from rosterd.config.renderer import Renders
+from rosterd.config.review.host_names import fatal_names, needed_names
 from rosterd.config.review.join_reloads import join_reloads
 from rosterd.config.review.overridden_lines import overridden_description, overridden_json_log
-from rosterd.config.review.proxies import Finding, proxies_in
+from rosterd.config.review.proxies import Finding, Proxy, proxies_in
 from rosterd.config.review.repeated_writes import repeated_writes
 from rosterd.config.review.server_lines import (
     fixed_choices,
@@ -20,49 +23,86 @@ from rosterd.config.review.server_lines import (
     unequal_weights,
 )
 from rosterd.config.revision import ConfigRevision
+from rosterd.config.template import Template
 from rosterd.config.template_rules import place_of_line
 from rosterd.config.template_variables import SAMPLES, in_each_service
-from rosterd.errors import TemplateError
+from rosterd.errors import ProxyError, TemplateError
 from rosterd.haproxy_check import master_of
 from rosterd.model import Desired
 from rosterd.proxy.config_check import version_of_binary
-from rosterd.proxy.runtime_api.master import version_of
-from rosterd.proxy.start_forecast import lost_logs, start_problems
+from rosterd.proxy.runtime_api.master import Version, version_of
+from rosterd.proxy.start_forecast import competitors, lost_logs, start_problems
 from rosterd.settings import ProxySettings
 from rosterd.system.file_reader import FilesHang, read_within
+from rosterd.system.resolver import followed_names
 
-CANNOT_START = "HAProxy cannot start here"
+_CANNOT_START = "HAProxy cannot start here"
 
 _NEWCOMER = replace(SAMPLES[0], name="sample-new", id=4, address=IPv4Address("192.0.2.4"))
 """It sorts before the samples, and so moves each of them to another position."""
 
 
-async def review(renderer: Renders, revision: ConfigRevision) -> list[str]:
-    """Return the warnings, each with its place in the template."""
-    proxy = revision.settings.proxy
+class Review(NamedTuple):
+    """The findings, each with its place in the template. `obstacles` are those with which HAProxy cannot start."""
+
+    obstacles: Sequence[str] = ()
+    warnings: Sequence[str] = ()
+
+
+async def review(renderer: Renders, revision: ConfigRevision, *, is_strict: bool) -> Review:
+    """Review a template with lines of its own. With `is_strict`, the start of the shipped one is predicted too."""
+    template, proxy = revision.template, revision.settings.proxy
+    if not (template.has_own_lines or is_strict):
+        return Review()
     version = await version_of_binary(proxy.binary, proxy.validate_timeout_s)
-    sampled = joined = await renderer.desired(revision, in_each_service(revision.services, SAMPLES))
-    findings: list[Finding] = []
+    sampled = await renderer.desired(revision, in_each_service(revision.services, SAMPLES))
+    obstacles: list[Finding] = []
+    warnings: list[Finding] = []
+    try:
+        obstacles, warnings = read_within(partial(_of_machine, sampled.text, proxy, version_of(version)))
+    except FilesHang as error:
+        if is_strict:
+            raise ProxyError(f"cannot tell whether HAProxy starts: its files were {error}") from error
+    if template.has_own_lines:
+        warnings += await _of_own_lines(renderer, revision, sampled, version)
+    return Review(_placed(obstacles, template), _placed(warnings, template))
+
+
+def _placed(findings: Iterable[Finding], template: Template) -> list[str]:
+    return [f"{place_of_line(each.line, template)}: {each.text}" for each in dict.fromkeys(findings)]
+
+
+def _of_machine(text: str, proxy: ProxySettings, version: Version) -> tuple[list[Finding], list[Finding]]:
+    """Return the obstacles to a start, and the warnings."""
+    lines, running = text.split("\n"), master_of(proxy).process_context()
+    problems, warnings = start_problems(text, proxy, running, version), []
+    for (number, words), port, who, is_sharing in competitors(text, proxy, running, version):
+        if is_sharing:
+            effect = f"{who} listens on port {port} too, and takes a share of the clients of `{words}`"
+            warnings.append(Finding(f"{effect}: stop it once this balancer runs", lines[number - 1]))
+        else:
+            problems.append(((number, words), f"{who} has port {port}: stop it before this balancer starts"))
+    warnings += (Finding(why, lines[number - 1]) for (number, _), why in lost_logs(text, proxy))
+    obstacles = [Finding(f"{_CANNOT_START} with `{words}`: {why}", lines[at - 1]) for (at, words), why in problems]
+    return obstacles, warnings
+
+
+async def _of_own_lines(renderer: Renders, revision: ConfigRevision, sampled: Desired, version: str) -> list[Finding]:
+    findings, joined, proxies = [], sampled, proxies_in(sampled.text)
     try:
         joined = await renderer.desired(revision, in_each_service(revision.services, (_NEWCOMER, *SAMPLES)))
     except TemplateError as error:
         findings.append(Finding(f"cannot be rendered with four servers: {error}"))
-    with suppress(FilesHang):
-        findings += read_within(lambda: list(_of_machine(sampled.text, proxy, version)))
-    findings += _of_text(revision, sampled, joined, version)
-    return [f"{place_of_line(each.line, revision.template)}: {each.text}" for each in dict.fromkeys(findings)]
+    in_dns = await asyncio.to_thread(followed_names, {name for each in proxies for name in needed_names(each)})
+    for proxy in proxies:
+        findings += fatal_names(proxy, in_dns)
+    return [*findings, *_of_text(revision, proxies, sampled, joined, version)]
 
 
-def _of_machine(text: str, proxy: ProxySettings, version: str) -> Iterator[Finding]:
-    lines, running = text.split("\n"), master_of(proxy).process_context()
-    for (number, words), why in start_problems(text, proxy, running, version_of(version)):
-        yield Finding(f"{CANNOT_START} with `{words}`: {why}", lines[number - 1])
-    for (number, _), why in lost_logs(text, proxy):
-        yield Finding(why, lines[number - 1])
-
-
-def _of_text(revision: ConfigRevision, sampled: Desired, joined: Desired, version: str) -> Iterator[Finding]:
-    settings, proxies = revision.settings, proxies_in(sampled.text)
+def _of_text(
+    revision: ConfigRevision, proxies: Sequence[Proxy], sampled: Desired, joined: Desired, version: str
+) -> Iterator[Finding]:
+    settings = revision.settings
     yield from repeated_writes(proxies, meant={each.name for each in revision.services if each.retry_on == "all"})
     for proxy in proxies:
         yield from overridden_json_log(proxy)

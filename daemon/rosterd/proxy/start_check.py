@@ -32,6 +32,9 @@ from rosterd.proxy.process import Capability, ProcessContext
 from rosterd.proxy.runtime_api.master import CHROOT_AUTO_SINCE, CHROOT_NEEDS_RIGHT_BEFORE, Version
 from rosterd.system.file_reader import FilesHang, read_within
 
+USER_OF_UNIT = "haproxy"
+"""The user as which systemd starts HAProxy."""
+
 _MAX_PORTS = 100
 """Ports of one range that are tested, each by itself."""
 
@@ -94,14 +97,29 @@ def _problem(listener: Listener, endpoint: Endpoint, ours: set[_Own] | None) -> 
 
 
 def _is_ours(endpoint: Endpoint, transport: Transport, ours: set[_Own]) -> bool:
-    return any(_overlap(endpoint, own) for own, its in ours if its == transport)
+    return any(overlap(endpoint, own) for own, its in ours if its == transport)
 
 
-def _overlap(one: Endpoint, other: Endpoint) -> bool:
+def overlap(one: Endpoint, other: Endpoint) -> bool:
     """True if both endpoints have the same port, and the same address or one that stands for every address."""
     if one[1] != other[1]:
         return False
     return one[0] == other[0] or one[0].is_unspecified or other[0].is_unspecified
+
+
+def refuses_sharing(listener: Listener, endpoint: Endpoint) -> bool:
+    """Return whether it is certain that the present listener lets no other socket of this user share its port."""
+    address, port = endpoint
+    try:
+        with socket.socket(socket.AF_INET6 if address.version == 6 else socket.AF_INET) as trial:
+            trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+            if address.version == 6:
+                trial.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, int(not listener.takes_ipv4))
+            trial.bind((str(address), port))  # it never listens, or it would get some of the clients
+    except OSError as error:
+        return error.errno == errno.EADDRINUSE
+    return False
 
 
 def _bind_error(listener: Listener, endpoint: Endpoint) -> int:
@@ -139,7 +157,7 @@ def _let_bind_anywhere(trial: socket.socket) -> None:
 def _is_listed(endpoint: Endpoint, transport: Transport) -> bool:
     """True if the kernel lists a listener there; a listener on all of IPv6 may accept IPv4 as well."""
     address, port = endpoint
-    if any(_overlap(endpoint, other) for other in _listeners(address.version, transport)):
+    if any(overlap(endpoint, other) for other in _listeners(address.version, transport)):
         return True
     both = address.version == 4 and (IPv6Address("::"), port) in set(_listeners(6, transport))
     return both and transport == "tcp" and _accepts("127.0.0.1" if address.is_unspecified else str(address), port)

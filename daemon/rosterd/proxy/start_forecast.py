@@ -17,13 +17,14 @@ from pathlib import Path
 
 from rosterd.proxy.config_text.lines import config_lines
 from rosterd.proxy.config_text.start_requirements import Line, NeededFiles, Needs
+from rosterd.proxy.other_listeners import OtherListener, other_listeners
 from rosterd.proxy.process import Capability, ProcessContext
 from rosterd.proxy.referenced_files.references import references_in
 from rosterd.proxy.runtime_api.master import Version
-from rosterd.proxy.start_check import listener_problems, needs_of, number_of, path_and_right_problems
+from rosterd.proxy.start_check import USER_OF_UNIT, listener_problems, needs_of, number_of, path_and_right_problems
 from rosterd.settings import ProxySettings
 
-_USER_OF_UNIT, _GROUP_OF_UNIT = "haproxy", "rosterd"
+_GROUP_OF_UNIT = "rosterd"
 
 _SPARE_FILES = 10
 """HAProxy needs at least so many files besides those of `maxconn`, for its listeners and pipes."""
@@ -57,6 +58,18 @@ def start_problems(
     return sorted(found)
 
 
+def competitors(
+    text: str, proxy: ProxySettings, running: ProcessContext | None, version: Version
+) -> list[OtherListener]:
+    """Return the other programs that listen where HAProxy does, or will."""
+    context = running or _expected_context(proxy)
+    if context.is_in_other_network:
+        return []
+    starts_as_root = proxy.user or proxy.group or proxy.chroot
+    uid = os.geteuid() if context.uid is None else context.uid
+    return list(other_listeners(text, proxy, 0 if starts_as_root else uid, version))
+
+
 def lost_logs(text: str, proxy: ProxySettings) -> Iterator[tuple[Line, str]]:
     """Yield each `log` line whose socket is missing, as /dev/log is in a container. HAProxy starts with it."""
     for line in config_lines(text):
@@ -81,8 +94,8 @@ def _expected_context(proxy: ProxySettings) -> ProcessContext:
     if proxy.user or proxy.group or proxy.chroot:  # these keys are for a HAProxy that starts as root
         uid = gid = capabilities = None
     elif uid == 0:
-        uid = number_of("user", _USER_OF_UNIT)
-        gid = number_of("group", _GROUP_OF_UNIT) or number_of("group", _USER_OF_UNIT)
+        uid = number_of("user", USER_OF_UNIT)
+        gid = number_of("group", _GROUP_OF_UNIT) or number_of("group", USER_OF_UNIT)
     else:
         _, max_open_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     return _Expected(
