@@ -14,6 +14,7 @@ from hashlib import blake2b
 from ipaddress import IPv4Address, IPv6Address
 
 from rosterd import compat
+from rosterd.config.json_log import with_valid_early_logs
 from rosterd.config.template import Template
 from rosterd.config.template_types import (
     CheckView,
@@ -209,6 +210,7 @@ def finished(text: str, proxy: ProxySettings | ProxyView, structure: str) -> str
     text = with_runtime_socket(text, str(proxy.runtime_socket), proxy.group)
     text = with_prompt_checks(text, proxy.health_check_spread_s)
     text = with_description(text, structure)
+    text = with_valid_early_logs(text)
     return with_server_state(text, str(proxy.server_state_file))
 
 
