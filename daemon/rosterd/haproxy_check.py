@@ -11,7 +11,8 @@ from rosterd.certificates.changes import Copies, changes_of_copies
 from rosterd.certificates.keeper import write_copies
 from rosterd.config.renderer import Renders
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.template_variables import SAMPLES, in_each_service
+from rosterd.config.samples import sample_backends
+from rosterd.config.template_variables import SAMPLES
 from rosterd.errors import ConfigRefused, ProxyBinaryError, ProxyError, TemplateError
 from rosterd.model import Server
 from rosterd.proxy.config_check import check, mirror_of
@@ -52,7 +53,7 @@ async def check_server_lines(renderer: Renders, revision: ConfigRevision) -> Non
     settings = revision.settings
 
     async def refusal(tried: ConfigRevision, servers: tuple[Server, ...]) -> str:
-        text = (await renderer.desired(tried, in_each_service(tried.services, servers))).text
+        text = (await renderer.desired(tried, sample_backends(tried, servers))).text
         try:
             await _validate(settings.proxy, text, {})
         except ConfigRefused as refused:

@@ -6,6 +6,8 @@ import pytest
 from click.testing import CliRunner
 
 from rosterd.cli import app
+from rosterd.config.review.repeated_writes import GUARD
+from testbed.haproxy_process import BINARY, version_under_test
 from testbed.loopback import free_address
 from tests.support.rendering import extending
 
@@ -27,7 +29,10 @@ backend web
     {{ server.line }} check OPTIONS
 {% endfor %}
 """
-OLD = "server old1 192.0.2.51:80 check"
+OLD = "server old1 192.0.2.51:3000 check"
+BY_SOURCE = "balance source\nhash-type consistent"
+STATS = "listen stats\nbind ADDRESS:8404\nstats enable\n"
+CUTTING = "cookie {{ server.node }} on-marked-down shutdown-sessions"
 
 
 @pytest.fixture
@@ -42,7 +47,7 @@ def check(tmp_path):
         file.write_text(template)
         settings.write_text(
             '[policy]\nnetworks = ["192.0.2.0/24"]\n[admin]\nlisten = "127.0.0.1:1"\n'
-            f'[proxy]\ntemplate_file = "{file}"\n'
+            f'[proxy]\nbinary = "{BINARY}"\ntemplate_file = "{file}"\n'
             f'master_socket = "{tmp_path}/master.sock"\n[[services]]\nname = "web"\n{keys}\n'
         )
         return CliRunner().invoke(app, ["check", *options, "--settings", str(settings)])
@@ -66,7 +71,13 @@ def warnings(check, tmp_path):
     [
         {},
         {"GLOBAL": "zero-warning"},
-        {"GLOBAL": "daemon\nhard-stop-after 30s", "BACKEND": "balance source\nhash-type consistent"},
+        {"GLOBAL": "daemon\nhard-stop-after 30s", "BACKEND": "balance leastconn"},
+        {"BACKEND": f"{OLD} id 1\nserver old2 192.0.2.52:3000 check id 4", "keys": "weight = 1"},
+        {"template": FILE.replace("mode http", "mode http\nretry-on 503").replace("BACKEND", GUARD) + STATS},
+        {"BACKEND": f"default-server weight 100 send-proxy\n{OLD}\nserver sorry 192.0.2.52:80 backup no-send-proxy"},
+        {"BACKEND": f"{OLD} ssl verify none sni str(a)", "OPTIONS": "ssl verify none sni str(b)", "keys": "weight = 1"},
+        {"BACKEND": f"{OLD} send-proxy\nserver old2 192.0.2.52:3001", "keys": "weight = 1"},
+        {"BACKEND": "server old1 192.0.2.51 check port 80", "OPTIONS": "port 80", "keys": "weight = 1\nport = 8080"},
         {"BACKEND": OLD, "keys": "weight = 1"},
         {"template": FILE + "backend old\nserver a localhost:80\nserver b unix@/run/b\nserver c ipv6@fe::a:80\n"},
         {"template": FILE + "backend old\ndefault-server init-addr none\nserver-template a 2 a.invalid:80\n"},
@@ -98,7 +109,15 @@ def test_file_that_is_right_gets_no_warning(warnings, case):
         ({"GLOBAL": "log /nowhere/log local0"}, [":2:", "proxy.syslog_socket"]),
         ({"FRONTEND": '{% include "rosterd:json-log" %}\noption httplog'}, ["option httplog"]),
         ({"BACKEND": f"{OLD}\nuse-server old1 if METH_POST"}, [":14:", "use-server old1"]),
-        ({"BACKEND": OLD, "template": FILE.replace(" check ", " ")}, ["no health check"]),
+        ({"BACKEND": OLD, "template": FILE.replace(" check ", " ")}, ["differs", "lacks `check`"]),
+        ({"BACKEND": f"{OLD} ssl verify none send-proxy-v2"}, [":12:", "lacks `ssl`, `send-proxy-v2`"]),
+        ({"BACKEND": f"{OLD} port 9200", "OPTIONS": "port 9201"}, ["lacks `port 9200`"]),
+        ({"BACKEND": OLD, "OPTIONS": "send-proxy"}, ["has `send-proxy`"]),
+        ({"BACKEND": f"default-server proto h2 send-proxy\n{OLD} no-send-proxy"}, ["has `send-proxy`,", "none"]),
+        ({"BACKEND": "server old1 192.0.2.51"}, ["client's connection", "port 3000"]),
+        ({"BACKEND": "server old1 192.0.2.51:+1", "keys": "port = 8080"}, ["client's connection"]),
+        ({"BACKEND": OLD, "keys": "port = 80"}, ["`port = 3000`"]),
+        ({"BACKEND": "cookie S insert", "OPTIONS": CUTTING, "keys": 'sticky = "cookie"'}, ["drain cuts"]),
         (
             {"BACKEND": f"{OLD}\nserver old2 192.0.2.52:80 backup", "template": FILE.replace("http", "tcp")},
             ["beside old1"],
@@ -126,9 +145,29 @@ def test_sticky_is_not_ignored_by_a_file_with_its_own_cookie(warnings):
     assert [line for line in found if "reload" not in line] == []
 
 
+def test_sessions_may_be_shut_down_without_sticky(warnings):
+    assert [line for line in warnings(BACKEND="cookie S insert", OPTIONS=CUTTING) if "reload" not in line] == []
+
+
+def test_advice_for_a_hash_fits_the_version_and_ends_the_warning(warnings):
+    (found,) = warnings(BACKEND=BY_SOURCE)
+    advised = found.split("`")[1]
+    if version_under_test() >= (3, 0):
+        assert "hash-key" in advised
+        assert warnings(BACKEND=f"{BY_SOURCE}\n{advised}") == []
+    else:
+        assert warnings(BACKEND=BY_SOURCE, keys=advised) == []
+
+
+def test_shipped_sticky_source_is_advised_only_where_it_moves_clients(warnings):
+    found = warnings(template=extending(), keys='sticky = "source"')
+    assert ["hash-key" in line for line in found] == [True] * (version_under_test() in ((3, 0), (3, 1)))
+
+
 def test_each_cause_of_reloads_is_named_with_what_they_cut(warnings):
     found = warnings(GLOBAL="hard-stop-after 30s", BACKEND="balance source", OPTIONS="tcp-ut 5s non-stick")
-    for line, word in zip(found, ["hash-type consistent", "tcp-ut", "non-stick", "hard-stop-after 30s"], strict=True):
+    reloads = [line for line in found if "reload" in line]
+    for line, word in zip(reloads, ["hash-type consistent", "tcp-ut", "non-stick", "hard-stop-after 30s"], strict=True):
         assert word in line
 
 

@@ -25,10 +25,11 @@ from rosterd.config.older_templates import outdated_lines
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
 from rosterd.config.review.proxies import proxies_in
+from rosterd.config.review.sticky_clients import has_own_stickiness
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rule_files import ignored_heads
+from rosterd.config.samples import sample_backends
 from rosterd.config.template_types import Loops
-from rosterd.config.template_variables import SAMPLES, in_each_service
 from rosterd.errors import (
     ProxyError,
     SerfError,
@@ -64,7 +65,7 @@ def check(settings_file: Path | None, child: RenderChild, *, is_strict: bool = F
         checked_receivers(loaded.notify)
     certificates = asyncio.run(Admission().checked(loaded))
     sampled = revision.with_samples()
-    samples = [in_each_service(sampled.services, servers) for servers in ((), SAMPLES)]
+    samples = [sample_backends(sampled, ()), sample_backends(sampled)]
     texts = [asyncio.run(_text_of(renderer, sampled, backends)) for backends in samples]
     # An error ends the command, so these come first: one run shows all that a file needs.
     obstacles, warnings = asyncio.run(review(renderer, sampled, is_strict=is_strict))
@@ -107,8 +108,10 @@ def _settings_warnings(revision: ConfigRevision) -> Iterator[str]:
 
 def _template_warnings(revision: ConfigRevision, text: str) -> Iterator[str]:
     template, proxy = revision.template, revision.settings.proxy
-    with_cookie = {each.name for each in proxies_in(text) if each.last("cookie")}
-    yield from ignored_settings(template, revision.settings, with_cookie=with_cookie)
+    services = {each.name: each for each in revision.settings.trial_services}
+    sections = (each for each in proxies_in(text) if each.name in services)
+    sticky = {each.name for each in sections if has_own_stickiness(each, services[each.name])}
+    yield from ignored_settings(template, revision.settings, sticky_sections=sticky)
     if template.may_ignore_lines:
         from rosterd.config.template_engine import ignored_lines  # noqa: PLC0415  most templates need no parser here
 

@@ -12,27 +12,24 @@ from typing import NamedTuple
 from rosterd.config.renderer import Renders
 from rosterd.config.review.host_names import fatal_names, needed_names
 from rosterd.config.review.join_reloads import join_reloads
+from rosterd.config.review.old_lines import differences
 from rosterd.config.review.overridden_lines import overridden_description, overridden_json_log
 from rosterd.config.review.proxies import Finding, Proxy, proxies_in
 from rosterd.config.review.repeated_writes import repeated_writes
-from rosterd.config.review.server_lines import (
-    fixed_choices,
-    missing_checks,
-    missing_cookies,
-    second_writer,
-    unequal_weights,
-)
+from rosterd.config.review.server_lines import fixed_choices, second_writer, unequal_weights
+from rosterd.config.review.sticky_clients import cutting_drains, missing_cookies, moving_clients
 from rosterd.config.revision import ConfigRevision
+from rosterd.config.samples import sample_backends
 from rosterd.config.template import Template
 from rosterd.config.template_rules import place_of_line
-from rosterd.config.template_variables import SAMPLES, in_each_service
+from rosterd.config.template_variables import SAMPLES
 from rosterd.errors import ProxyError, TemplateError
 from rosterd.haproxy_check import master_of
 from rosterd.model import Desired
 from rosterd.proxy.config_check import version_of_binary
 from rosterd.proxy.runtime_api.master import Version, version_of
 from rosterd.proxy.start_forecast import competitors, lost_logs, start_problems
-from rosterd.settings import ProxySettings
+from rosterd.settings import ProxySettings, ServiceSettings
 from rosterd.system.file_reader import FilesHang, read_within
 from rosterd.system.resolver import followed_names
 
@@ -50,26 +47,37 @@ class Review(NamedTuple):
 
 
 async def review(renderer: Renders, revision: ConfigRevision, *, is_strict: bool) -> Review:
-    """Review a template with lines of its own. With `is_strict`, the start of the shipped one is predicted too."""
+    """Review the template. The shipped one is reviewed only for `sticky = "source"`, and with `is_strict`."""
     template, proxy = revision.template, revision.settings.proxy
-    if not (template.has_own_lines or is_strict):
+    predicts_start = template.has_own_lines or is_strict
+    if not predicts_start and all(each.sticky != "source" for each in revision.services):
         return Review()
     version = await version_of_binary(proxy.binary, proxy.validate_timeout_s)
-    sampled = await renderer.desired(revision, in_each_service(revision.services, SAMPLES))
+    sampled = await renderer.desired(revision, sample_backends(revision))
     obstacles: list[Finding] = []
     warnings: list[Finding] = []
     try:
-        obstacles, warnings = read_within(partial(_of_machine, sampled.text, proxy, version_of(version)))
+        if predicts_start:
+            obstacles, warnings = read_within(partial(_of_machine, sampled.text, proxy, version_of(version)))
     except FilesHang as error:
         if is_strict:
             raise ProxyError(f"cannot tell whether HAProxy starts: its files were {error}") from error
+    proxies = proxies_in(sampled.text)
     if template.has_own_lines:
-        warnings += await _of_own_lines(renderer, revision, sampled, version)
+        warnings += await _of_own_lines(renderer, revision, proxies, sampled, version)
+    for section, service in _with_services(proxies, revision):
+        warnings += moving_clients(section, service, version_of(version))
     return Review(_placed(obstacles, template), _placed(warnings, template))
 
 
 def _placed(findings: Iterable[Finding], template: Template) -> list[str]:
     return [f"{place_of_line(each.line, template)}: {each.text}" for each in dict.fromkeys(findings)]
+
+
+def _with_services(proxies: Iterable[Proxy], revision: ConfigRevision) -> Iterator[tuple[Proxy, ServiceSettings]]:
+    for proxy in proxies:
+        if proxy.head.has_servers and (service := revision.table.by_name.get(proxy.name)):
+            yield proxy, service
 
 
 def _of_machine(text: str, proxy: ProxySettings, version: Version) -> tuple[list[Finding], list[Finding]]:
@@ -87,10 +95,12 @@ def _of_machine(text: str, proxy: ProxySettings, version: Version) -> tuple[list
     return obstacles, warnings
 
 
-async def _of_own_lines(renderer: Renders, revision: ConfigRevision, sampled: Desired, version: str) -> list[Finding]:
-    findings, joined, proxies = [], sampled, proxies_in(sampled.text)
+async def _of_own_lines(
+    renderer: Renders, revision: ConfigRevision, proxies: Sequence[Proxy], sampled: Desired, version: str
+) -> list[Finding]:
+    findings, joined = [], sampled
     try:
-        joined = await renderer.desired(revision, in_each_service(revision.services, (_NEWCOMER, *SAMPLES)))
+        joined = await renderer.desired(revision, sample_backends(revision, (_NEWCOMER, *SAMPLES)))
     except TemplateError as error:
         findings.append(Finding(f"cannot be rendered with four servers: {error}"))
     in_dns = await asyncio.to_thread(followed_names, {name for each in proxies for name in needed_names(each)})
@@ -106,14 +116,16 @@ def _of_text(
     yield from repeated_writes(proxies, meant={each.name for each in revision.services if each.retry_on == "all"})
     for proxy in proxies:
         yield from overridden_json_log(proxy)
-        if proxy.head.has_servers and (service := revision.table.by_name.get(proxy.name)):
-            yield from unequal_weights(proxy, service)
-            yield from missing_cookies(proxy)
-            yield from second_writer(proxy)
-            yield from missing_checks(proxy)
-            yield from fixed_choices(proxy)
+    for proxy, service in _with_services(proxies, revision):
+        yield from unequal_weights(proxy, service)
+        yield from missing_cookies(proxy)
+        yield from cutting_drains(proxy, service)
+        yield from second_writer(proxy)
+        yield from differences(proxy, service, proxies)
+        yield from fixed_choices(proxy)
     if sampled.contents and joined.contents:
         yield from overridden_description(sampled.contents)
         # Server lines that break a rule would pass for lines that depend on the servers.
         if settings.proxy.apply_mode == "runtime" and not revision.broken_rules:
-            yield from join_reloads(sampled.contents, joined.contents, proxies, version, settings.reload)
+            with_servers = [each for each in proxies if each.has_any_server]
+            yield from join_reloads(sampled.contents, joined.contents, with_servers, version, settings.reload)

@@ -18,15 +18,16 @@ _FOR_SHIPPED_FRONTEND = {"trusted_proxies": (), "last_server_grace_s": 5}
 
 
 def ignored_settings(
-    template: Template, settings: Settings, duty: Duty = Duty.SHOULD, with_cookie: Container[str] = ()
+    template: Template, settings: Settings, duty: Duty = Duty.SHOULD, sticky_sections: Container[str] = ()
 ) -> Iterator[str]:
     """Yield a sentence for each key with this duty that is set, and that the template does not mention.
 
-    The services `with_cookie` have a `cookie` line. There, `sticky = "cookie"` tells rosterd how to drain a server.
+    `sticky_sections` keep their clients by lines of their own. There, `sticky` tells rosterd how to drain a server, or
+    how to choose its id.
     """
     source = "".join((template.source, *(part.source for part in template.parts if part.name != _LOGGING)))
     unmet = {key: use for key, use in _duties(settings) if use.duty is duty}
-    if all(each.sticky == "cookie" and each.name in with_cookie for each in settings.trial_services if each.sticky):
+    if all(each.name in sticky_sections for each in settings.trial_services if each.sticky):
         unmet.pop("services.sticky", None)
     if not template.uses_routes:
         for key, shipped in _FOR_SHIPPED_FRONTEND.items():

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from rosterd.config.json_log import is_json_log
 from rosterd.config.review.proxies import Finding, Proxy
 from rosterd.model import ParsedConfig
-
-_JSON_LOG = ('"event": "request.ended"', '"event": "connection.ended"')
 
 
 def overridden_description(config: ParsedConfig) -> Iterator[Finding]:
@@ -21,7 +20,7 @@ def overridden_json_log(proxy: Proxy) -> Iterator[Finding]:
     has_json_log = False
     for line in proxy.lines:
         match line.words:
-            case ["log-format", text] if any(event in text for event in _JSON_LOG):
+            case _ if is_json_log(line):
                 has_json_log = True
             case ["option", "httplog" | "httpslog" | "tcplog" as name, *_] if has_json_log:
                 yield Finding(f"in {proxy.title}, `option {name}` replaces the JSON access log: remove it", line.text)

@@ -36,6 +36,11 @@ class Proxy:
     def is_http(self) -> bool:
         return self.value("mode") == "http"
 
+    @property
+    def has_any_server(self) -> bool:
+        """False for a section that only answers by itself, such as `listen stats`."""
+        return any(line.words[0] in ("server", "server-template", "dispatch") for line in self.lines)
+
     def all(self, *start: str) -> list[ConfigLine]:
         """Return the lines that begin with these words."""
         return [line for line in self.lines if tuple(line.words[: len(start)]) == start]
@@ -57,6 +62,10 @@ class Proxy:
     def value_of(self, server: ConfigLine, option: str) -> str:
         """Return the value of a server's option; empty if it has none."""
         return dict(pairwise(self.options_of(server))).get(option, "")
+
+    def has_flag(self, server: ConfigLine, flag: str) -> bool:
+        """Return whether a server has this option, and no later `no-` form of it."""
+        return [word for word in self.options_of(server) if word.removeprefix("no-") == flag][-1:] == [flag]
 
     @staticmethod
     def address_of(server: ConfigLine) -> str:

@@ -40,7 +40,7 @@ def repeated_writes(proxies: Sequence[Proxy], meant: Container[str]) -> Iterator
 
 
 def _replays(proxy: Proxy) -> bool:
-    if not (proxy.head.has_servers and proxy.is_http) or proxy.value("retries") == "0":
+    if not (proxy.has_any_server and proxy.is_http) or proxy.value("retries") == "0":
         return False
     return not _UNPROCESSED.issuperset(proxy.value("retry-on").split())
 

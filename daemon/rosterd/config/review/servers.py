@@ -1,0 +1,30 @@
+"""Tells the `server` lines of a section apart: those of the sample members, and the template's own."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from rosterd.config.review.proxies import Proxy
+from rosterd.config.template_variables import SAMPLES
+from rosterd.proxy.config_text.lines import ConfigLine
+
+_MEMBERS = frozenset(each.name for each in SAMPLES)
+
+
+def name_of(line: ConfigLine) -> str:
+    """Return the first argument of a line; empty if it has none, which HAProxy refuses later."""
+    return "".join(line.words[1:2])
+
+
+def members(proxy: Proxy) -> list[ConfigLine]:
+    return [line for line in proxy.all("server") if name_of(line) in _MEMBERS]
+
+
+def fixed(proxy: Proxy) -> list[ConfigLine]:
+    return [line for line in proxy.all("server") if name_of(line) not in _MEMBERS]
+
+
+def active(proxy: Proxy, servers: Iterable[ConfigLine]) -> list[ConfigLine]:
+    """Return the servers that get requests while all are up."""
+    enabled = (line for line in servers if {"backup", "disabled"}.isdisjoint(proxy.options_of(line)))
+    return [line for line in enabled if proxy.value_of(line, "weight") != "0"]
