@@ -6,8 +6,8 @@ from contextlib import closing, suppress
 
 import pytest
 
-from rosterd.config.review.proxies import proxies_in
 from rosterd.config.review.repeated_writes import GUARD, repeated_writes
+from rosterd.proxy.config_text.proxies import proxies_in
 from testbed.haproxy_process import BINARY
 from testbed.loopback import free_address
 from testbed.polling import until

@@ -24,7 +24,6 @@ from rosterd.config.ignored_settings import ignored_settings
 from rosterd.config.older_templates import outdated_lines
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
-from rosterd.config.review.proxies import proxies_in
 from rosterd.config.review.sticky_clients import has_own_stickiness
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rule_files import ignored_heads
@@ -39,6 +38,7 @@ from rosterd.model import (
     Backend,
 )
 from rosterd.policy.candidates import ambiguous_ports
+from rosterd.proxy.config_text.proxies import proxies_in
 from rosterd.proxy.config_text.state_file import reads_server_state
 from rosterd.serf.rpc import gossip_encryption
 from rosterd.services.routes import unintended_default

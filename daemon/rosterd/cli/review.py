@@ -14,7 +14,7 @@ from rosterd.config.review.host_names import fatal_names, needed_names
 from rosterd.config.review.join_reloads import join_reloads
 from rosterd.config.review.old_lines import differences
 from rosterd.config.review.overridden_lines import overridden_description, overridden_json_log
-from rosterd.config.review.proxies import Finding, Proxy, proxies_in
+from rosterd.config.review.proxies import Finding
 from rosterd.config.review.repeated_writes import repeated_writes
 from rosterd.config.review.server_lines import fixed_choices, second_writer, unequal_weights
 from rosterd.config.review.sticky_clients import cutting_drains, missing_cookies, moving_clients
@@ -27,6 +27,7 @@ from rosterd.errors import ProxyError, TemplateError
 from rosterd.haproxy_check import master_of
 from rosterd.model import Desired
 from rosterd.proxy.config_check import version_of_binary
+from rosterd.proxy.config_text.proxies import Proxy, proxies_in
 from rosterd.proxy.runtime_api.master import Version, version_of
 from rosterd.proxy.start_forecast import competitors, lost_logs, start_problems
 from rosterd.settings import ProxySettings, ServiceSettings

@@ -13,6 +13,6 @@ def sample_backends(revision: ConfigRevision, servers: tuple[Server, ...] = SAMP
     by_name = {server.name: server for server in servers}
     backends = []
     for service in revision.services:
-        reserved = set(revision.template_servers[service.name].values())
+        reserved = set(filter(None, revision.template_servers[service.name].values()))
         backends.append(Backend(service.name, with_ids(servers, by_name, reserved)))
     return tuple(backends)

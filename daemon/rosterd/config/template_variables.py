@@ -14,7 +14,6 @@ from hashlib import blake2b
 from ipaddress import IPv4Address, IPv6Address
 
 from rosterd import compat
-from rosterd.config.json_log import with_valid_early_logs
 from rosterd.config.template import Template
 from rosterd.config.template_types import (
     CheckView,
@@ -35,6 +34,7 @@ from rosterd.model.running import WAIT_SERVER_ID
 from rosterd.paths import ACME_MAP, CERTIFICATES, DEFAULT_CERTIFICATE
 from rosterd.policy.rules import RING_POSITIONS, free_id
 from rosterd.proxy.config_text.control_lines import with_description, with_prompt_checks, with_runtime_socket
+from rosterd.proxy.config_text.json_log import with_valid_early_logs
 from rosterd.proxy.config_text.lines import section_texts
 from rosterd.proxy.config_text.parser import ConfigParser, ParsedSection, dynamic_backends
 from rosterd.proxy.config_text.state_file import with_server_state

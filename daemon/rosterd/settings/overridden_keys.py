@@ -94,7 +94,7 @@ def _has(content: Mapping[str, Any], section: str, key: str) -> bool:
 def _is_as_shipped(section: str, key: str, value: object) -> bool:
     """Return whether the shipped settings have this value, which is then no choice of the user's."""
     shipped = _shipped_settings().get(section, {})
-    return value == (shipped.get(key) if key else shipped)
+    return bool(value == (shipped.get(key) if key else shipped))
 
 
 @cache

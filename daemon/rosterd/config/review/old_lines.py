@@ -84,7 +84,7 @@ def _of_ports(proxy: Proxy, old: Sequence[ConfigLine], port: int, proxies: Seque
 
 def _client_ports(backend: Proxy, proxies: Sequence[Proxy]) -> set[str]:
     """Return the ports and ranges, as written, on which the clients of a section arrive."""
-    binds = []
+    binds: list[str] = []
     for proxy in proxies:
         targets = map(name_of, proxy.all("use_backend"))
         if proxy is backend or backend.name in (*targets, proxy.value("default_backend")):

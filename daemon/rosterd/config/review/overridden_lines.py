@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from rosterd.config.json_log import is_json_log
 from rosterd.config.review.proxies import Finding, Proxy
 from rosterd.model import ParsedConfig
+from rosterd.proxy.config_text.json_log import is_json_log
 
 
 def overridden_description(config: ParsedConfig) -> Iterator[Finding]:

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import re
 
-from rosterd.config.review.proxies import Proxy, proxies_in
 from rosterd.proxy.config_text.lines import ConfigLine
+from rosterd.proxy.config_text.proxies import Proxy, proxies_in
 
 _EVENTS = ('"event": "request.ended"', '"event": "connection.ended"')
 

@@ -1,0 +1,85 @@
+"""The frontends and backends of a configuration, each with the lines that it inherits from `defaults`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+
+from rosterd.proxy.config_text.lines import ConfigLine, ConfigSection, section_texts
+
+
+@dataclass(frozen=True, slots=True)
+class Proxy:
+    """A `frontend`, `backend` or `listen` section. The inherited lines come first."""
+
+    head: ConfigSection
+    lines: tuple[ConfigLine, ...]
+
+    @property
+    def name(self) -> str:
+        return self.head.name
+
+    @property
+    def title(self) -> str:
+        return f"{self.head.keyword} {self.head.name}"
+
+    @property
+    def is_http(self) -> bool:
+        return self.value("mode") == "http"
+
+    @property
+    def has_any_server(self) -> bool:
+        """False for a section that only answers by itself, such as `listen stats`."""
+        return any(line.words[0] in ("server", "server-template", "dispatch") for line in self.lines)
+
+    def all(self, *start: str) -> list[ConfigLine]:
+        """Return the lines that begin with these words."""
+        return [line for line in self.lines if tuple(line.words[: len(start)]) == start]
+
+    def last(self, keyword: str) -> ConfigLine | None:
+        """Return the line with this keyword that applies."""
+        return next(reversed(self.all(keyword)), None)
+
+    def value(self, keyword: str) -> str:
+        """Return the arguments of that line; empty if there is none."""
+        line = self.last(keyword)
+        return " ".join(line.words[1:]) if line else ""
+
+    def options_of(self, server: ConfigLine) -> list[str]:
+        """Return the options of a `server` line, after those of the `default-server` lines above it."""
+        above = (line for line in self.all("default-server") if line.number < server.number)
+        return [*(word for line in above for word in line.words[1:]), *_from_address(server)[1:]]
+
+    def value_of(self, server: ConfigLine, option: str) -> str:
+        """Return the value of a server's option; empty if it has none."""
+        return dict(pairwise(self.options_of(server))).get(option, "")
+
+    def has_flag(self, server: ConfigLine, flag: str) -> bool:
+        """Return whether a server has this option, and no later `no-` form of it."""
+        return [word for word in self.options_of(server) if word.removeprefix("no-") == flag][-1:] == [flag]
+
+    @staticmethod
+    def address_of(server: ConfigLine) -> str:
+        return "".join(_from_address(server)[:1])
+
+
+def _from_address(server: ConfigLine) -> Sequence[str]:
+    """Return the address of a `server` or `server-template` line, and its options."""
+    return server.words[3 if server.words[0] == "server-template" else 2 :]
+
+
+def proxies_in(text: str) -> list[Proxy]:
+    """Return the proxies of a configuration, without the internal ones of the shipped fragments."""
+    proxies = []
+    named: dict[str, tuple[ConfigLine, ...]] = {}
+    last: tuple[ConfigLine, ...] = ()
+    for number, section in section_texts(text):
+        head = section.head
+        if head.keyword == "defaults":
+            last = (*named.get(head.base, ()), *section.lines(number))
+            if head.name:
+                named[head.name] = last
+        elif (head.has_servers or head.keyword == "frontend") and not head.name.startswith("rosterd:"):
+            proxies.append(Proxy(head, (*named.get(head.base, last), *section.lines(number))))
+    return proxies
