@@ -56,6 +56,10 @@ class Ended:
     stderr: str
 
 
+UNUSED = "127.0.0.254"
+"""`check` names whatever else listens on the ports of the file, as other tests do on their own addresses."""
+
+
 @dataclass(frozen=True)
 class Node:
     """A balancer's files in a directory of their own; no daemon and no HAProxy run."""
@@ -86,6 +90,7 @@ class Node:
         """Write settings with these additional keys of the section `[proxy]`, or further sections."""
         self.settings.write_text(
             f'[admin]\nlisten = "{self.listen}"\n[proxy]\ntemplate_file = "{self.template}"\n'
+            f'http_bind = "{UNUSED}:80"\nstats_bind = "{UNUSED}:1936"\n'
             f'runtime_socket = "{self.directory}/haproxy.sock"\n{more}\n',
             encoding="utf-8",
         )

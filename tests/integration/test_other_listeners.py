@@ -76,7 +76,9 @@ def test_old_haproxy_is_named_before_and_after_the_start(balancer):
 def test_own_workers_are_no_other_listeners(balancer):
     balancer.start()
     with closing(socket.create_connection((balancer.address, balancer.haproxy.port))):
-        assert balancer.daemon.command("reload").returncode == 0
+        worker = balancer.known_worker
+        balancer.edit_template(f"{FILE}    balance leastconn\n")
+        balancer.wait_other_worker(worker)
         assert len(balancer.haproxy.workers()) == 2
         for checked in balancer.daemon.command("check", "--strict"), check_in_one_off_container(balancer):
             assert (checked.returncode, "port" in checked.stderr) == (0, False), checked.stderr

@@ -40,7 +40,8 @@ def check(tmp_path):
     """Other tests may listen on the same ports, so the file has an address of its own."""
 
     def run(template=FILE, keys="", options=(), **places):
-        template = template.replace("ADDRESS", free_address())
+        address = free_address()
+        template = template.replace("ADDRESS", address)
         for place in "GLOBAL", "FRONTEND", "BACKEND", "OPTIONS":
             template = template.replace(place, places.get(place, ""))
         file, settings = tmp_path / "t.j2", tmp_path / "rosterd.toml"
@@ -48,6 +49,7 @@ def check(tmp_path):
         settings.write_text(
             '[policy]\nnetworks = ["192.0.2.0/24"]\n[admin]\nlisten = "127.0.0.1:1"\n'
             f'[proxy]\nbinary = "{BINARY}"\ntemplate_file = "{file}"\n'
+            f'http_bind = "{address}:8000"\nstats_bind = "{address}:1936"\n'
             f'master_socket = "{tmp_path}/master.sock"\n[[services]]\nname = "web"\n{keys}\n'
         )
         return CliRunner().invoke(app, ["check", *options, "--settings", str(settings)])

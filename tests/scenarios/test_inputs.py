@@ -124,7 +124,8 @@ def test_template_in_latin_1_reaches_haproxy_unchanged(tmp_path):
 def test_spaces_after_a_tag_are_named_as_the_cause_of_broken_rules():
     Path("t.j2").write_text(SHIPPED_SOURCE.replace("\n", " \n"))
     code, _, errors = rosterd("check", ROSTERD_PROXY__TEMPLATE_FILE="t.j2")
-    assert (code, "remove trailing whitespace" in errors.splitlines()[0]) == (4, True), errors
+    first = next(line for line in errors.splitlines() if "warning: " not in line)  # other tests may have its ports
+    assert (code, "remove trailing whitespace" in first) == (4, True), errors
 
 
 @pytest.mark.parametrize(

@@ -70,11 +70,11 @@ def check(settings_file: Path | None, child: RenderChild, *, is_strict: bool = F
     # An error ends the command, so these come first: one run shows all that a file needs.
     obstacles, warnings = asyncio.run(review(renderer, sampled, is_strict=is_strict))
     _warn((*obstacles, *warnings))
-    with suppress(FilesHang):
-        _warn(map(str, read_within(partial(overridden_keys, settings_file))))
     revision.check_rules()
     check_against_daemon(revision)
     of_haproxy = check_texts(loaded.proxy, texts, revision.template.source, certificates.copies)
+    with suppress(FilesHang):
+        _warn(map(str, read_within(partial(overridden_keys, settings_file))))
     _warn(_settings_warnings(revision))
     _warn(certificate_warnings(loaded, certificates))
     _warn(_template_warnings(revision, texts[0]))
