@@ -33,7 +33,8 @@ MAX_SPREAD: Final = 1.5
 STICKY_QUIET_S: Final = 10
 
 _STICKY_REMEDIES: Final = {
-    "cookie": 'set sticky = "cookie" for that service, so that a drain moves them',
+    "cookie": 'set sticky = "cookie" for that service, so that a drain moves them, unless its servers have '
+    "`on-marked-down shutdown-sessions`",
     "stick": "only maintenance moves the clients of a stick table",
 }
 

@@ -615,14 +615,15 @@ def roll(
 
 @app.listed(CONFIGURE, "Validate the settings and the template.", click.Command)
 @_settings
-def check(*, settings: Path | None) -> int:
+@click.option("--strict", is_flag=True, help="Exit with code 6 also if HAProxy could not start on this machine.")
+def check(*, settings: Path | None, strict: bool) -> int:
     """Validate settings and template, and run `haproxy -c` on the rendered configuration, with and without servers."""
     from rosterd.cli.head_start import render_child
 
     with render_child(settings) as child:
         from rosterd.cli import check as file_check
 
-        return file_check.check(settings, child)
+        return file_check.check(settings, child, is_strict=strict)
 
 
 @app.listed(CONFIGURE, "Show what would change in HAProxy, and why.", click.Command)

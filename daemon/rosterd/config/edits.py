@@ -32,6 +32,7 @@ from rosterd.errors import RenderFailed, SettingsError, TemplateError
 from rosterd.members.table import EMPTY, Table
 from rosterd.policy.candidates import matching_members
 from rosterd.settings import Settings, changed_keys, keep_what_needs_restart, needs_restart, removed_services
+from rosterd.settings.overridden_keys import OverriddenKey, overridden_keys
 from rosterd.settings.schema import sharing_unchanged
 from rosterd.system.event_loop import next_time
 from rosterd.system.file_reader import FileReader, FilesHang
@@ -59,6 +60,7 @@ class _Read:
     settings: Settings | SettingsError
     looks: FileStates
     old_names: list[OldName]
+    overridden: list[OverriddenKey]
 
 
 class Edits:
@@ -94,6 +96,7 @@ class Edits:
         self._reader = FileReader()
         self._ignored_keys: list[str] = []
         self._old_names: list[OldName] = []
+        self._overridden: list[OverriddenKey] = []
         self._rejected_since: float | None = None
         self._files = self._files_of(text)
         self._settling = Settling({})
@@ -223,6 +226,11 @@ class Edits:
             if name not in self._old_names:
                 log.warning("config.name_deprecated", old=name.old, new=name.new, where=name.where)
         self._old_names = read.old_names
+        for each in read.overridden:
+            if each not in self._overridden:
+                file = str(each.file)
+                log.warning("settings.key_overridden", file=file, key=each.key, by=each.variable, remedy=each.remedy)
+        self._overridden = read.overridden
         try:
             newest, template = self.rollout.newest, read.text.template()
             settings = self._effective_settings(newest.settings, read.settings)
@@ -273,7 +281,8 @@ class Edits:
         if isinstance(settings, Settings):
             settings = sharing_unchanged(current, settings)
         self._follow(files)
-        return _Read(text, settings, states_of_files(files), self._sources.old_names(text))
+        overridden = overridden_keys(self._sources.settings_file)
+        return _Read(text, settings, states_of_files(files), self._sources.old_names(text), overridden)
 
     def _files_of(self, text: TemplateFiles) -> tuple[Path, ...]:
         return tuple(dict.fromkeys((*self._sources.edited, *text.files)))
