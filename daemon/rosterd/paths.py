@@ -15,6 +15,10 @@ RUN = Path("/run/rosterd")
 KEYRING = Path("/var/lib/rosterd-node/keyring")
 """Where the agent of the package rosterd-node keeps the keys of the gossip."""
 
+UNIT_DROP_IN = "etc/systemd/system/haproxy.service.d/rosterd.conf"
+PACKAGED_DROP_IN = "usr/share/rosterd/haproxy.service.conf"
+"""`rosterd init` copies this file to the one above. Both are relative to the machine's root."""
+
 SETTINGS_FILE = ETC / "rosterd.toml"
 
 ENV_PREFIX = "ROSTERD_"

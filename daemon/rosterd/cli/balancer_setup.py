@@ -22,10 +22,11 @@ from typing import Final
 
 from rosterd.cli.shared_address import CONFIGURATION
 from rosterd.errors import SetupRefused
+from rosterd.paths import PACKAGED_DROP_IN, UNIT_DROP_IN
 from rosterd.system.files import Rights, replace_file, rights_of
 
-PACKAGED: Final = "usr/share/rosterd/haproxy.service.conf"
-DROP_IN: Final = "etc/systemd/system/haproxy.service.d/rosterd.conf"
+PACKAGED: Final = PACKAGED_DROP_IN
+DROP_IN: Final = UNIT_DROP_IN
 AGENT_SETTINGS: Final = "etc/rosterd-node/agent.env"
 NODE_COMMAND: Final = "rosterd-node"
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import grp
 import os
+import re
 import pwd
 import resource
 from collections.abc import Iterator
@@ -15,6 +16,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from rosterd.paths import PACKAGED_DROP_IN, UNIT_DROP_IN
 from rosterd.proxy.config_text.lines import config_lines
 from rosterd.proxy.config_text.start_requirements import Line, NeededFiles, Needs
 from rosterd.proxy.other_listeners import OtherListener, other_listeners
@@ -25,6 +27,7 @@ from rosterd.proxy.start_check import USER_OF_UNIT, listener_problems, needs_of,
 from rosterd.settings import ProxySettings
 
 _GROUP_OF_UNIT = "rosterd"
+_QUIET = re.compile(r"""(?m)^Environment=.*[= ]-q\b""")
 
 _SPARE_FILES = 10
 """HAProxy needs at least so many files besides those of `maxconn`, for its listeners and pipes."""
@@ -70,15 +73,28 @@ def competitors(
     return list(other_listeners(text, proxy, 0 if starts_as_root else uid, version))
 
 
-def lost_logs(text: str, proxy: ProxySettings) -> Iterator[tuple[Line, str]]:
-    """Yield each `log` line whose socket is missing, as /dev/log is in a container. HAProxy starts with it."""
+def lost_logs(text: str, proxy: ProxySettings, root: Path = Path("/")) -> Iterator[tuple[Line, str]]:
+    """Yield each `log` line that reaches nobody. HAProxy starts with it.
+
+    A container lacks /dev/log, and the unit of systemd silences HAProxy's own output.
+    """
     for line in config_lines(text):
+        place = (line.number, " ".join(line.written))
         match line.words:
             case ["log", path, *_] if path.startswith("/") and Path(path) != proxy.syslog_socket and "$" not in path:
                 if not os.path.exists(path):  # noqa: PTH110  it does not raise for a closed folder
                     target = "{{ proxy.syslog_socket }}" if proxy.syslog_socket else "stdout"
-                    why = f"{path} does not exist, so this log is lost: write `{target}` in its place"
-                    yield (line.number, " ".join(line.written)), why
+                    yield place, f"{path} does not exist, so this log is lost: write `{target}` in its place"
+            case ["log", "stdout" | "stderr" | "fd@1" | "fd@2", *_] if _is_unit_quiet(root):
+                yield place, "the unit starts HAProxy with -q, so this log is lost: write `log /dev/log local0` instead"
+
+
+def _is_unit_quiet(root: Path) -> bool:
+    """Return whether systemd starts HAProxy with -q, or will after `rosterd init`."""
+    for name in (UNIT_DROP_IN, PACKAGED_DROP_IN):
+        with suppress(OSError):
+            return bool(_QUIET.search((root / name).read_text(encoding="utf-8", errors="replace")))
+    return False
 
 
 def _with_spare_files(needed: NeededFiles) -> NeededFiles:
