@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import grp
 import os
-import re
 import pwd
+import re
 import resource
 from collections.abc import Iterator
 from contextlib import suppress
