@@ -8,7 +8,7 @@ saved as the last good one, so the next start of the daemon compares again and c
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Container
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -26,10 +26,11 @@ from rosterd.errors import (
     ReloadPostponed,
     StartRefused,
 )
+from rosterd.model import ServerKey
 from rosterd.proxy.config_check import check
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.state_file import checked_servers
-from rosterd.proxy.kept_state import LastState, kept_counters, kept_health
+from rosterd.proxy.kept_state import LastState, StaticLines, kept_counters, kept_health
 from rosterd.proxy.referenced_files.references import Reference
 from rosterd.proxy.referenced_files.store import Store
 from rosterd.proxy.referenced_files.tracker import FileTracker
@@ -116,6 +117,8 @@ class Installer:
     ) -> None:
         self.file = file
         self.referenced = referenced or FileTracker(Store(file.path, file.state_dir), _no_references)
+        self.members: Container[ServerKey] = ()
+        """An input: the members' servers in the next reload. The manual states of all others are kept by it."""
         self._checker = checker
         self.master = master
         self._clock = clock
@@ -204,10 +207,13 @@ class Installer:
     async def _load(self, text: str, processes: Processes, followed: Followed, before: str | None) -> Applied:
         """Have HAProxy load the installed text, and restore the file if that fails."""
         tail = self.master.stderr_tail()
+        # The file may be ahead of the worker, as with `reload.on_text = "warn"`.
+        good = await asyncio.to_thread(self.file.known_good)
+        static = StaticLines(good or before or "", self.members)
         started = self._clock()
         try:
             async with (
-                kept_health(self.master, self.file, processes, text) as last_state,
+                kept_health(self.master, self.file, processes, text, static) as last_state,
                 kept_counters(self.master, self.file, processes, text),
             ):
                 proof = await self.master.reload(processes)

@@ -1,4 +1,4 @@
-"""Carries the servers' health and HAProxy's counters over a reload.
+"""Carries the servers' health, the manual states of static servers, and HAProxy's counters over a reload.
 
 Each goes through a file that is written just before the reload and emptied right after it, so that a later start of
 HAProxy reads nothing stale. If that fails, the reload goes ahead: a configuration that never takes effect is worse than
@@ -10,7 +10,7 @@ Counters (`proxy.keep_counters`) use `stats-file`, in which a new worker finds t
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Container, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -18,8 +18,9 @@ from functools import partial
 import structlog
 
 from rosterd.errors import ConfigFileError, ProxyError, ProxyGarbled
-from rosterd.model import RunningServer
+from rosterd.model import RunningServer, ServerKey
 from rosterd.proxy.config_file import ConfigFile
+from rosterd.proxy.config_text.manual_rows import ManualRow, manual_rows, unedited, with_manual_states
 from rosterd.proxy.config_text.state_file import (
     NO_HEALTH,
     kept_hosts,
@@ -29,6 +30,7 @@ from rosterd.proxy.config_text.state_file import (
     servers_in,
     with_addresses,
 )
+from rosterd.proxy.referenced_files.references import without_copies
 from rosterd.proxy.reload import Master
 from rosterd.proxy.runtime_api.master import Processes, by_master
 from rosterd.proxy.runtime_api.responses import last_line
@@ -54,14 +56,30 @@ class LastState:
     kept_down: int
 
 
+@dataclass(frozen=True, slots=True)
+class StaticLines:
+    """What tells the unedited static servers of a reload: the text that HAProxy runs, and the members' servers."""
+
+    running_text: str
+    members: Container[ServerKey]
+
+    def manual_rows(self, servers_state: str, text: str) -> Sequence[ManualRow]:
+        """Return the manual states that a reload to `text` keeps."""
+        rows = list(manual_rows(servers_state, self.members))
+        return unedited(rows, without_copies(self.running_text), without_copies(text))
+
+
 @asynccontextmanager
-async def kept_health(master: Master, file: ConfigFile, processes: Processes, text: str) -> AsyncIterator[LastState]:
+async def kept_health(
+    master: Master, file: ConfigFile, processes: Processes, text: str, static: StaticLines
+) -> AsyncIterator[LastState]:
     """Let a reload to `text` start with the running worker's health results; yields that worker's last state.
 
     `processes` are HAProxy's processes before the reload.
     """
     is_read = reads_server_state(text, str(file.server_state))
     down, new, backends = NO_HEALTH, "", None
+    manual: Sequence[ManualRow] = ()
     hosts = await in_thread(text.count("\n"), partial(kept_hosts, text)) if is_read else {}
     resolved = await addresses_of(set(hosts.values()), RESOLVE_WITHIN_S)  # first, so that the health is fresh
     try:
@@ -69,13 +87,15 @@ async def kept_health(master: Master, file: ConfigFile, processes: Processes, te
             names = await master.socket.ask(by_master(SHOW_BACKENDS, processes.workers[0].pid))
             servers_state = await master.servers_state(processes.workers[0])
             read = partial(_read, servers_state, names, text if is_read else None)
-            backends, down, new = await in_thread(max(servers_state.count("\n"), text.count("\n")), read)
+            work = max(servers_state.count("\n"), text.count("\n"))
+            backends, down, new = await in_thread(work, read)
+            manual = await in_thread(work, partial(static.manual_rows, servers_state, text))
     except ProxyError as error:
         _log_loss(error)
     if not is_read:
         yield LastState(backends, 0)
         return
-    content = with_addresses(down + new, backends or {}, hosts, resolved)
+    content = with_manual_states(with_addresses(down + new, backends or {}, hosts, resolved), manual)
     try:
         yield LastState(backends, servers_in(down) if _write(file, content) else 0)
     finally:
@@ -106,7 +126,8 @@ def _log_loss(error: ProxyError) -> None:
     log.warning(
         "reload.health_lost",
         error=str(error),
-        effect="servers that are down may get requests until their first check after the reload has failed",
+        effect="servers that are down may get requests until their first check after the reload has failed, "
+        "and static servers lose their manual states",
     )
 
 

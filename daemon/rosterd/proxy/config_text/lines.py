@@ -13,7 +13,7 @@ Sources: HAProxy's configuration manual, "Quoting and escaping", "Conditional bl
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -33,6 +33,8 @@ _NESTING = {".if": 1, ".endif": -1}
 
 _OUTLINE = re.compile(rf"""\n(?=([^\S\n]*+(?:{"|".join(sorted(SECTIONS))}|\.|[a-z-]*+["'\\]).*))""")
 """The start of each line that may begin a section or a condition."""
+
+_VARIABLE = re.compile(r"\$(?:\{[^}]*\}|\w+)")
 
 _NUMBERS = re.compile(r"(?:(\d{1,6})-)?(\d{1,6})")
 
@@ -108,6 +110,47 @@ def config_lines(text: str) -> Iterator[ConfigLine]:
     """Yield the lines of a configuration, without blank lines and comments."""
     for number, section in section_texts(text):
         yield from section.lines(number)
+
+
+def lines_with(text: str, word: str) -> Iterator[ConfigLine]:
+    """Yield the lines that have this word. Sections without it, which may have thousands of lines, are not split."""
+    for number, section in section_texts(text) if word in text else ():
+        if word in section.text:
+            yield from (line for line in section.lines(number) if word in line.words)
+
+
+def section_of(heading: str) -> ConfigSection:
+    """Return the section that begins with this line."""
+    written, words = split_words(heading)
+    return _section(written, words) if words else ConfigSection()
+
+
+def may_be_named(written: str, name: str) -> bool:
+    """Return whether HAProxy may give this name to a section that the text calls `written`.
+
+    Only HAProxy knows the value of an environment variable, so one stands for any text. No name has a `$` otherwise.
+    """
+    if "$" not in written:
+        return written == name
+    return bool(re.fullmatch(".*".join(map(re.escape, _VARIABLE.split(written))), name))
+
+
+def without_sections(names: Iterable[str], sections: frozenset[str]) -> frozenset[str]:
+    """Return those of HAProxy's backends that none of the `sections` of a text may be."""
+    rest = frozenset(names) - sections
+    with_variables = [each for each in sections if "$" in each] if rest else ()
+    return frozenset(name for name in rest if not any(may_be_named(each, name) for each in with_variables))
+
+
+def server_names(words: Sequence[str]) -> Sequence[str]:
+    """Return the names of the servers that a `server` or `server-template` line defines; none for any other line."""
+    match words:
+        case ["server", name, _, *_]:
+            return (name,)
+        case ["server-template", prefix, numbers, _, *_]:
+            return [f"{prefix}{number}" for number in template_numbers(numbers)]
+        case _:
+            return ()
 
 
 def template_numbers(text: str) -> range:

@@ -8,6 +8,7 @@ Without it, a new worker regards every server as up until a check has failed.
   maintenance of another origin: the configuration has those. Servers without a row start as they do without the file.
 - A server whose check is ignored has a row too, which keeps the check off: a new worker would take all such servers out
   with their first checks.
+- A static server with a manual state has a row with that state: see `manual_rows`.
 - A static server with a host name has a row with its address, so that it needs no DNS to survive the reload.
 
 Sources: HAProxy's management guide, "show servers state"; configuration manual, "server-state-file" and
@@ -25,7 +26,7 @@ from itertools import chain, groupby, pairwise
 
 from rosterd.model import Address, AdminState, Options, RunningServer, ServerKey
 from rosterd.model.running import WAIT_SERVER
-from rosterd.proxy.config_text.lines import template_numbers, unquoted
+from rosterd.proxy.config_text.lines import lines_with, may_be_named, section_texts, server_names, unquoted
 from rosterd.proxy.config_text.parser import Section, sections_of
 from rosterd.proxy.config_text.state_rows import (
     ADDRESS_FIELD,
@@ -88,18 +89,15 @@ def _checked_in(section: Section) -> list[tuple[ServerKey, CheckedServer]]:
     found: list[tuple[ServerKey, CheckedServer]] = []
     for line, proxy in section.lines():
         match line.words:
-            case ["server", name, endpoint, *options]:
-                names = [name]
-            case ["server-template", prefix, numbers, endpoint, *options]:
-                names = [f"{prefix}{number}" for number in template_numbers(numbers)]
+            case ["server", _, endpoint, *options] | ["server-template", _, _, endpoint, *options]:
+                checks = _checks(_default_checks(proxy.server_defaults), options)
             case _:
                 continue
-        checks = _checks(_default_checks(proxy.server_defaults), options)
         if not _CHECKS.isdisjoint(checks):
             is_out = "disabled" in checks or ("weight", "0") in pairwise(options)
             host = (static_host(endpoint) or "") if INIT_ADDR in line.text else ""
             server = CheckedServer(endpoint, _AGENT_CHECK in checks, _STARTS.isdisjoint(checks), is_out, host)
-            found += (((line.section.name, name), server) for name in names)
+            found += (((line.section.name, name), server) for name in server_names(line.words))
     return found
 
 
@@ -137,9 +135,7 @@ def _checks(before: frozenset[str], words: Sequence[str]) -> frozenset[str]:
 # - The server has a health check and a literal address. Its line does not say how it starts (`disabled`, `init-state`,
 #   `agent-check`, `track`), nor `fall 1`, with which it would need `rise` checks.
 
-_SPREAD = re.compile(r"(?m)^[ \t]*max-spread-checks\b")
-_BACKEND_NAME = re.compile(r"\n[ \t]*(?:backend|listen)[ \t]+(\S+)")
-_WAIT_LINE = re.compile(rf"\n[ \t]*server {WAIT_SERVER} ")
+_SPREAD = "max-spread-checks"
 
 
 def new_server_rows(backends: Mapping[str, Mapping[str, RunningServer]], text: str) -> str:
@@ -147,11 +143,13 @@ def new_server_rows(backends: Mapping[str, Mapping[str, RunningServer]], text: s
 
     `backends` includes those without servers.
     """
-    if not _SPREAD.search(text):
+    if not any(line.words[0] == _SPREAD for line in lines_with(text, _SPREAD)):
         return ""
     in_use = {(each.address, each.port) for servers in backends.values() for each in servers.values() if each.serves}
     rows = []
     for backend, found in groupby(checked_servers(text).items(), key=lambda item: item[0][0]):
+        if "$" in backend:
+            continue  # a row needs the name that HAProxy makes of the variable
         running, wanted = backends.get(backend, {}), {name: server for (_, name), server in found}
         new = [_row(backend, name, server) for name, server in wanted.items() if _is_new(running.get(name), server)]
         if not new:
@@ -169,8 +167,8 @@ def new_server_rows(backends: Mapping[str, Mapping[str, RunningServer]], text: s
 
 @lru_cache(maxsize=1)
 def _backends_that_wait(text: str) -> Collection[str]:
-    sections = _BACKEND_NAME.split(text)
-    return {name for name, lines in zip(sections[1::2], sections[2::2], strict=True) if _WAIT_LINE.search(lines)}
+    lines = lines_with(text, WAIT_SERVER)
+    return {line.section.name for line in lines if WAIT_SERVER in server_names(line.words)}
 
 
 def _most_stay(running: Mapping[str, RunningServer], wanted: Mapping[str, CheckedServer]) -> bool:
@@ -228,9 +226,12 @@ def known_down(servers_state: str, text: str) -> str:
 
 
 def _lines(rows: Iterable[HealthRow], checked: Mapping[ServerKey, CheckedServer]) -> Iterator[str]:
+    with_variables = {backend for backend, _ in checked if "$" in backend}
     for row in rows:
-        found = checked.get((row.backend, row.server))
-        if found is None or not _is_at(row, found.endpoint):
+        sections = (row.backend, *(each for each in with_variables if may_be_named(each, row.backend)))
+        servers = (checked.get((section, row.server)) for section in sections)
+        found = next((each for each in servers if each and _is_at(row, each.endpoint)), None)
+        if found is None:
             continue
         kept = row if found.has_agent else _without_agent(row)
         if _has_row(kept):
@@ -241,6 +242,15 @@ def _without_agent(row: HealthRow) -> HealthRow:
     """Return a row without the agent's state, for a text in which no agent could undo that state."""
     is_maintained = row.out_by_agent is AdminState.MAINT  # a row in any other maintenance was left out before
     return replace(row, has_agent=False, out_by_agent=AdminState.READY, in_maintenance=is_maintained)
+
+
+def rows_in(content: str) -> dict[ServerKey, list[str]]:
+    """Return the fields of each row of a state file."""
+    return {(words[BACKEND_FIELD], words[SERVER_FIELD]): words for words in map(str.split, content.splitlines()[1:])}
+
+
+def content_of(rows: Mapping[ServerKey, Sequence[str]]) -> str:
+    return NO_HEALTH + "".join(f"{' '.join(words)}\n" for words in rows.values())
 
 
 def servers_in(content: str) -> int:
@@ -327,7 +337,7 @@ def with_addresses(
     """Return a state file with the last address of each of `hosts`, unless its name has `resolved` to others."""
     if not hosts:
         return content
-    rows = {(words[BACKEND_FIELD], words[SERVER_FIELD]): words for words in map(str.split, content.splitlines()[1:])}
+    rows = rows_in(content)
     for (backend, name), host in hosts.items():
         server = backends.get(backend, {}).get(name)
         if server is None or server.address is None:
@@ -338,16 +348,10 @@ def with_addresses(
         rows.setdefault((backend, name), as_without_row.split())[ADDRESS_FIELD] = (
             last if last in addresses else addresses[0]
         )
-    return NO_HEALTH + "".join(f"{' '.join(words)}\n" for words in rows.values())
+    return content_of(rows)
 
 
 # --- the configuration's lines ----------------------------------------------------------------------------------
-
-
-_OWN_LINE = re.compile(rf"(?m)^[ \t]*(?:{_FILE}|{_LOAD})\b")
-_GLOBAL = re.compile(r"(?m)^[ \t]*global\b[^\n]*\n")
-# Begins with a plain character: among thousands of lines, the search takes a sixth of the time that `^` takes.
-_BACKEND = re.compile(r"\n[ \t]*(?:backend|listen)[ \t]+[^\s#][^\n]*(?=\n)")
 
 
 def with_server_state(text: str, path: str) -> str:
@@ -355,20 +359,27 @@ def with_server_state(text: str, path: str) -> str:
 
     A text with a state file directive of its own is returned unchanged.
     """
-    if (_FILE in text or _LOAD in text) and _OWN_LINE.search(text):
+    if any(line.words[0] == keyword for keyword in (_FILE, _LOAD) for line in lines_with(text, keyword)):
         return text
-    lines = (
+    for_global = (
         "    # By rosterd: what was down before a reload stays down until its checks pass.\n"
         f"    {_FILE} {_quoted(path)}\n"
     )
-    text = _GLOBAL.sub(lambda heading: heading[0] + lines, text, count=1)
-    return _BACKEND.sub(rf"\g<0>\n    {_LOAD} global", f"\n{text}")[1:]
+    parts: list[str] = []
+    for _, section in section_texts(text):
+        heading, newline, rest = section.text.partition("\n")
+        added = ""
+        if newline and section.head.keyword == "global":
+            added, for_global = for_global, ""
+        elif newline and section.head.has_servers and section.head.name:
+            added = f"    {_LOAD} global\n"
+        parts += heading, newline, added, rest
+    return "".join(parts)
 
 
 def reads_server_state(text: str, path: str) -> bool:
     """True if HAProxy reads the state file at `path` when it starts from this text."""
-    wanted = "|".join(map(re.escape, (path, _quoted(path))))
-    return bool(re.search(rf"(?m)^\s*{_FILE} (?:{wanted})\s*$", text))
+    return any(tuple(line.words) == (_FILE, path) for line in lines_with(text, _FILE))
 
 
 def _quoted(path: str) -> str:

@@ -13,13 +13,19 @@ from typing import NamedTuple
 
 from rosterd.model import AdminState
 
-BACKEND_FIELD, SERVER_FIELD, ADDRESS_FIELD = 1, 3, 4
+BACKEND_FIELD, SERVER_FIELD, ADDRESS_FIELD, ADMIN_FIELD = 1, 3, 4, 6
+WEIGHT_FIELD, INITIAL_WEIGHT_FIELD, AGENT_FIELD, PORT_FIELD = 7, 8, 14, 18
 
-_ADMIN_BITS = {AdminState.READY: 0, AdminState.MAINT: 1, AdminState.DRAIN: 8}
+FORCED_MAINT, DISABLED_BY_LINE, FORCED_DRAIN = 1, 4, 8
+"""Bits of `srv_admin_state`. HAProxy takes a row's maintenance only if the row agrees with the line on `disabled`."""
+
+_ADMIN_BITS = {AdminState.READY: 0, AdminState.MAINT: FORCED_MAINT, AdminState.DRAIN: FORCED_DRAIN}
+
+CONFIGURED, ENABLED = 2, 4
+"""Bits of `srv_check_state` and `srv_agent_state`."""
 
 _STATUS_INITIAL, _STATUS_BAD_RESPONSE = 1, 17
 _RESULT_UNKNOWN, _RESULT_FAILED = 0, 2
-_CONFIGURED, _ENABLED = 2, 4
 _FULL_HEALTH = 100
 """HAProxy lowers it to the maximum that `rise` and `fall` allow."""
 
@@ -37,7 +43,7 @@ class Check(NamedTuple):
     status: int = _STATUS_INITIAL
     result: int = _RESULT_UNKNOWN
     health: int = 0
-    state: int = _CONFIGURED | _ENABLED
+    state: int = CONFIGURED | ENABLED
     agent_state: int = 0
 
     def __str__(self) -> str:
@@ -47,7 +53,7 @@ class Check(NamedTuple):
 UNTRIED = Check()
 FAILED = Check(result=_RESULT_FAILED)
 HEALTHY = Check(health=_FULL_HEALTH)
-IGNORED = Check(_STATUS_BAD_RESPONSE, _RESULT_FAILED, _FULL_HEALTH, state=_CONFIGURED)
+IGNORED = Check(_STATUS_BAD_RESPONSE, _RESULT_FAILED, _FULL_HEALTH, state=CONFIGURED)
 """A check that is off after it has failed."""
 
 

@@ -26,6 +26,7 @@ from rosterd.model import (
 )
 from rosterd.model.layered import with_changes
 from rosterd.policy import TemplateServers
+from rosterd.proxy.config_text.lines import without_sections
 from rosterd.proxy.config_text.parser import read_contents, section_names
 
 
@@ -131,7 +132,7 @@ def text_on_disk(texts: Iterable[str | None], running: Running, template_servers
 def _has_services_of(running: Running, contents: ParsedConfig) -> bool:
     """True if the text has a section for each backend that HAProxy shows, and HAProxy shows each that has servers."""
     with_servers = {service for service, _ in contents.options}
-    return with_servers <= running.backends.keys() <= section_names(contents)
+    return with_servers <= running.backends.keys() and not without_sections(running.backends, section_names(contents))
 
 
 def template_servers_of(desired: Desired, running: Running, *revisions: ConfigRevision) -> TemplateServers:
@@ -141,7 +142,7 @@ def template_servers_of(desired: Desired, running: Running, *revisions: ConfigRe
     belong to the template.
     """
     sections = section_names(desired.contents) if desired.contents else frozenset[str]()
-    services = running.backends.keys() - (sections - {backend.service for backend in desired.backends})
+    services = without_sections(running.backends, sections) | (running.backends.keys() & desired.lines.keys())
     nothing: dict[str, dict[str, int | None]] = {service: {} for service in services}
     found = nothing | template_servers_in(*revisions)
     for (service, name), number in (desired.contents.template_servers if desired.contents else {}).items():
