@@ -17,7 +17,7 @@ Places and keys are named by the environment, as compose/Dockerfile sets it. Rul
   beginning until supervisord sets its own, which it does in the same process: a program that is executed has none.
 - NODE, the name that people know the node by, is the container's host name unless it is given.
 - A container on several networks is a member on the one that leads to SERF_JOIN, or on which it has the name NODE_HOST.
-- The engine hands out addresses anew, so a balancer's stored servers are disabled before HAProxy reads them.
+- The engine hands out addresses anew, so the members' stored servers are disabled before HAProxy reads them.
 - A Docker host's balancer has NODE_ADDRESS_NOTE, and follows its host to another address: hosts/balancer_address.py.
 """
 
@@ -61,13 +61,6 @@ STABLE_ADDRESSES = "ROSTERD_POLICY__STABLE_ADDRESSES"
 FALSE = ("false", "f", "no", "n", "off", "0")
 STORED_CONFIGS = ("haproxy.cfg", "haproxy.cfg.good", ".haproxy.cfg.pending")
 """The file that HAProxy starts from, and the copies that rosterd may put in its place."""
-
-_SECTIONS = ("backend", "listen", "peers", "ring")
-"""The sections that can have `server` lines."""
-_CONFIG_HASH = re.compile(r"""^(\s*description\s+["']?rosterd:)[^\s"']+""", re.MULTILINE)
-_COMMENT = re.compile(r"""(\\.|"(?:\\.|[^"\\])*"|'[^']*')|#.*""")
-"""Its group has the escaped and quoted texts, in which `#` begins no comment."""
-_IP_ADDRESS = re.compile(r"(?:ipv[46]@)?(?:[0-9.]+(?::\d+)?|\[?[0-9a-f]*:[0-9a-f]*:[]0-9a-f:.]*)$", re.IGNORECASE)
 
 EXIT_CANNOT = 2
 KEY_WITHIN_S = 60.0
@@ -180,10 +173,13 @@ def forget_gone(spool: Path) -> None:
 
 
 def disable_stored_servers(state: Path, ports: range | None = None) -> None:
-    """Rewrite the stored configurations, so that HAProxy listens at once and sends nothing to a stored address."""
+    """Rewrite the stored configurations, so that HAProxy listens at once and sends nothing to a member's address."""
     for path in (state / name for name in STORED_CONFIGS):
         if not path.is_file():
             continue
+        # The image `node` runs this file without its package, and has no stored configuration.
+        from rosterd_node.stored_servers import with_servers_disabled  # noqa: PLC0415
+
         stored = path.read_text(encoding="utf-8", errors="surrogateescape")
         if (text := with_servers_disabled(stored, ports)) == stored:
             continue
@@ -195,29 +191,6 @@ def disable_stored_servers(state: Path, ports: range | None = None) -> None:
                 if error.errno != errno.EBUSY:  # the file is a mount of its own
                     raise
                 shutil.copyfile(candidate, path)
-
-
-def with_servers_disabled(config: str, ports: range | None = None) -> str:
-    """Return a configuration in which each server at an IP address is out until rosterd puts it back.
-
-    With `ports`, that holds only for the servers at one of them.
-
-    Weight 0 tells rosterd that this is no manual override; a line that is disabled already may be one, and stays. A
-    static server looks like a member's, and returns only by a reload, which the changed config hash causes.
-    """
-    lines, section = config.split("\n"), ""
-    for number, line in enumerate(lines):
-        content = _COMMENT.sub(r"\1", line).rstrip()
-        match content.split():
-            case ["server", _, address, *options] if section in ("backend", "listen"):
-                port = address.rpartition(":")[2]
-                is_meant = ports is None or (port.isdecimal() and int(port) in ports)
-                if is_meant and _IP_ADDRESS.match(address) and "disabled" not in options:
-                    lines[number] = f"{content} weight 0 disabled"
-            case [keyword, *_] if keyword in _SECTIONS:
-                section = keyword
-    disabled = "\n".join(lines)
-    return config if disabled == config else _CONFIG_HASH.sub(r"\1unconfirmed", disabled)
 
 
 def make_or_await_key(path: Path, within_s: float) -> None:
