@@ -197,6 +197,7 @@ _skip = click.option(
     help="Continue without this balancer if it cannot report; repeatable",
 )
 _close = _flag("--close-connections", "close", help="Close a node's remaining connections when the wait times out")
+_local = _flag("--local", help="Set the manual state on this balancer alone; the nodes need no handler")
 _force = _flag("--force", help="Continue even if a service has no other healthy server, or is unknown")
 
 
@@ -332,6 +333,12 @@ def _require_nodes_or_service(names: tuple[str, ...], service: str | None) -> No
         raise click.UsageError("name either nodes or --service; a node in one service is NODE/SERVICE")
 
 
+def _refuse_with_local(**options: object) -> None:
+    """Raise a usage error for those of these options that are given."""
+    if given := [f"--{name.replace('_', '-')}" for name, value in options.items() if value]:
+        raise click.UsageError(f"--local sets the state of nodes on this balancer alone: omit {' and '.join(given)}")
+
+
 def _timeouts(timeout: float | None, wait: float) -> tuple[float, float]:
     """Return the time for the nodes to respond, and the time to wait for the balancers."""
     return min(timeout or RESPONSE_S, MAX_RESPONSE_S), (timeout or WAIT_S) if wait == NO_SECONDS else wait
@@ -346,6 +353,7 @@ def _timeouts(timeout: float | None, wait: float) -> tuple[float, float]:
 @_reason
 @_close
 @_force
+@_local
 @_json
 def drain(
     *,
@@ -357,6 +365,7 @@ def drain(
     reason: str,
     close: bool,
     force: bool,
+    local: bool,
     as_json: bool,
 ) -> int:
     """Drain nodes on every balancer, by setting their tag `state=drain`: no new requests, running ones finish.
@@ -365,9 +374,15 @@ def drain(
     the nodes are idle: no balancer has a request on them, or can still send them one.
 
     A container of a Docker host is CONTAINER@HOST, or CONTAINER while that name is unique. @HOST is all its containers.
-    """
-    from rosterd.cli import nodes, output
 
+    A stock Serf agent cannot set its tag on request. With `--local`, this balancer alone drains the nodes, until
+    `rosterd ready --local`.
+    """
+    from rosterd.cli import local_states, nodes, output
+    from rosterd.model import AdminState
+
+    if local:
+        _refuse_with_local(skip_balancer=skipped)
     response_s, wait_s = _timeouts(timeout, wait)
     if close and not wait_s:
         raise click.UsageError("--close-connections needs --wait")
@@ -375,6 +390,10 @@ def drain(
     if not force:
         nodes.refuse_unknown_services(settings, names)
         nodes.refuse_last(settings, names, is_drain=True)
+    if local:
+        command = local_states.LocalCommand(settings, response_s, wait_s, reason, as_json=as_json)
+        command.take_out(names, AdminState.DRAIN, close=close)
+        return 0
     show = output.print_json if as_json else output.print_states
     nodes.StateCommand(settings, response_s, wait_s, skipped, show, reason).drain(names, close=close)
     return 0
@@ -387,6 +406,7 @@ def drain(
 @_node_timeout
 @_reason
 @_force
+@_local
 @_json
 def maint(
     *,
@@ -396,15 +416,20 @@ def maint(
     timeout: float,
     reason: str,
     force: bool,
+    local: bool,
     as_json: bool,
 ) -> int:
     """Put nodes into maintenance on every balancer, by setting their tag `state=maint`: no requests, no health checks.
 
     NODE is a node's tag `node` or its Serf name; NODE/SERVICE changes it in one service only. With `--service`, every
     balancer responds to all requests of that service with its maintenance page, until `rosterd ready --service`.
+    With `--local`, this balancer alone takes the nodes out, until `rosterd ready --local`.
     """
-    from rosterd.cli import maintenance, nodes, output
+    from rosterd.cli import local_states, maintenance, nodes, output
+    from rosterd.model import AdminState
 
+    if local:
+        _refuse_with_local(service=service is not None)
     _require_nodes_or_service(names, service)
     if service is not None:
         return maintenance.switch(settings, service, timeout, reason, on=True, as_json=as_json)
@@ -412,6 +437,9 @@ def maint(
     if not force:
         nodes.refuse_unknown_services(settings, names)
         nodes.refuse_last(settings, names)
+    if local:
+        local_states.LocalCommand(settings, timeout, 0, reason, as_json=as_json).take_out(names, AdminState.MAINT)
+        return 0
     show = output.print_json if as_json else output.print_states
     nodes.set_state(settings, names, "maint", timeout, show, reason)
     return 0
@@ -433,6 +461,7 @@ def maint(
 )
 @_skip
 @_reason
+@_local
 @_json
 def ready(
     *,
@@ -444,6 +473,7 @@ def ready(
     watch_s: float,
     skipped: tuple[str, ...],
     reason: str,
+    local: bool,
     as_json: bool,
 ) -> int:
     """Return nodes to service on every balancer, by deleting their tag `state`.
@@ -451,9 +481,12 @@ def ready(
     NODE is a node's tag `node` or its Serf name; NODE/SERVICE changes one service only. With `--wait`, return when
     the nodes have joined and are back: in each of their services, on each balancer, a new health check has passed and
     slow start is over. Its time is added to the wait. With `--service`, end the maintenance of that service.
+    With `--local`, end the nodes' manual state on this balancer instead, also while they are away.
     """
-    from rosterd.cli import maintenance, nodes, output
+    from rosterd.cli import local_states, maintenance, nodes, output
 
+    if local:
+        _refuse_with_local(service=service is not None, watch=watch_s, skip_balancer=skipped)
     response_s, wait_s = _timeouts(timeout, wait)
     _require_nodes_or_service(names, service)
     if service is not None:
@@ -465,6 +498,9 @@ def ready(
     show = output.print_json if as_json else output.print_states
     names = nodes.full_names(settings, names)
     nodes.refuse_unknown_services(settings, names)
+    if local:
+        local_states.LocalCommand(settings, response_s, wait_s, reason, as_json=as_json).ready(names)
+        return 0
     command = nodes.StateCommand(settings, response_s, wait_s, skipped, show, reason)
     command.ready(names, None if watch_s == NO_SECONDS else watch_s)
     return 0
@@ -813,7 +849,8 @@ def forget(*, service: str, settings: Path | None, reason: str) -> int:
     """Make every balancer give up the routes of SERVICE, which it would keep for a day after its last member.
 
     SERVICE is its name or one of its host names. Exit code 1 if it still has members, no balancer has it, or one
-    does not respond. With the name of a missing node instead, the balancers stop looking for that node.
+    does not respond. With the name of a missing node instead, the balancers stop looking for that node, and end
+    the manual state that they keep for it.
     """
     from rosterd.cli import forget
 

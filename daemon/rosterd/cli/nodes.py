@@ -25,7 +25,7 @@ from rosterd.cli.cluster import (
     show_line,
     status_and_members,
 )
-from rosterd.cli.queries import Show, ask_daemon
+from rosterd.cli.queries import Show, ask_daemon, ask_status
 from rosterd.cli.rolling.watch import watch_in
 from rosterd.errors import (
     DaemonUnreachable,
@@ -34,9 +34,10 @@ from rosterd.errors import (
     NodeUnknown,
     NodeUnmoved,
     SerfError,
+    SettingsError,
 )
 from rosterd.model import AdminState
-from rosterd.serf.node_names import nodes_of, spelled_out
+from rosterd.serf.node_names import Node, nodes_of, spelled_out
 from rosterd.serf.roll_lock import keep_drained
 from rosterd.serf.rpc import members
 from rosterd.serf.state_change import ChangeTimeouts, NotShown, Shown, change_state
@@ -160,8 +161,24 @@ async def _set_state(
             if other != state.value:
                 name = f"{node.node}/{service}"
                 show_line(f"{name} keeps its state {other}, until `{advice.rosterd('ready', name)}`")
+    if state is AdminState.READY:
+        await asyncio.to_thread(_name_manual_states, settings_file, [each.node for each in outcomes])
     if problems := refusals(outcomes, state):
+        if unmoved := [each.node.path for each in outcomes if isinstance(each, NotShown) and not each.node.host_agent]:
+            problems.append(f"for one balancer alone, run there: `{advice.rosterd(word, '--local', *unmoved)}`")
         raise NodeUnmoved("\n".join(problems))
+
+
+def _name_manual_states(settings_file: Path | None, nodes: Sequence[Node]) -> None:
+    """Show which of these nodes a manual state keeps out of the balancer on this machine, if there is one."""
+    with contextlib.suppress(DaemonUnreachable, SettingsError):
+        services = ask_status(settings_file, state="unhealthy")["services"]
+        manual = [(each["name"], row) for each in services for row in each["servers"] if row.get("manual_state")]
+        for node in nodes:
+            for service, row in manual:
+                if row["name"] == node.name and (not node.services or service in node.services):
+                    ready = advice.rosterd("ready", "--local", node.path)
+                    show_line(f"{node.node}/{service} keeps its manual state {row['state']} here, until `{ready}`")
 
 
 async def _keep_drained(agent: AgentAccess, nodes: Sequence[str]) -> None:

@@ -213,14 +213,14 @@ def _about(server: ServerLine, indent: int, *, is_wide: bool) -> Line:
     return [(escaped(f"{first and f'{first}  ':<{indent}}{second}".rstrip()), "")]
 
 
-def print_states(answer: schema.States) -> None:
+def print_states(answer: schema.States, where: str = "in the cluster") -> None:
     """Print the nodes that have the requested state; the command reports the others on standard error."""
     does = {"ready": "is ready", "drain": "drains", "maint": "is in maintenance"}[answer["state"]]
     for row in answer["nodes"]:
         if row["done"]:
             path = "/".join((row["node"], *row["services"]))
             name = path if row["node"] == row["name"] else f"{path} ({row['name']})"
-            when = "as before" if row["after_s"] is None else f"seen in the cluster after {row['after_s']:.2f} s"
+            when = "as before" if row["after_s"] is None else f"seen {where} after {row['after_s']:.2f} s"
             _print_line(f"{name} {does}; {when}")
 
 

@@ -78,6 +78,7 @@ class Control:
             encrypted=agent.snapshot.encrypted if agent.snapshot else None,
             host_problems=agent.snapshot.host_problems if agent.snapshot else (),
             missing_nodes=agent.missing_nodes,
+            manual_notes=haproxy.manual.notes.away(decider.served),
             blocked_udp=agent.snapshot.blocked_udp if agent.snapshot else None,
             full_disks=tuple(map(str, self.disks.full)),
             message_error=self.notifications.error,

@@ -15,6 +15,7 @@ import structlog
 
 from rosterd.admin.sources import impatient_master
 from rosterd.api.balancers import alive_balancers, own_rules, own_state
+from rosterd.api.further_lines import FurtherLines, open_lines, with_further, without_further
 from rosterd.api.node_use import CheckTiming, server_names, use_of, wanted_servers
 from rosterd.certificates.admission import Admission, without_https
 from rosterd.certificates.keeper import CertificateKeeper
@@ -31,6 +32,7 @@ from rosterd.daemon.disk_watch import DiskWatch
 from rosterd.daemon.lifecycle import Part
 from rosterd.daemon.maintenance import Maintenance
 from rosterd.daemon.notifications import Notifications
+from rosterd.daemon.stored_notes import StoredNotes
 from rosterd.errors import ProxyError, SettingsError
 from rosterd.haproxy_check import check_server_lines
 from rosterd.members.table import balancers_of
@@ -43,7 +45,7 @@ from rosterd.proxy.referenced_files.finder import ReferenceFinder
 from rosterd.proxy.referenced_files.store import Store
 from rosterd.proxy.referenced_files.tracker import FileTracker
 from rosterd.proxy.reload import Master
-from rosterd.proxy.server_use import close_sessions, read_workers
+from rosterd.proxy.server_use import WorkerUse, close_sessions, read_workers
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.claims_file import ClaimsFile
 from rosterd.reconcile.journal import Journal
@@ -172,8 +174,15 @@ def build_old_workers(proxy: ProxySettings, reconciler: Reconciler, metrics: Met
     )
 
 
+async def _workers_of(control: Control, master: Master, name: str, services: Sequence[str]) -> Sequence[WorkerUse]:
+    """Return how all workers use a member's servers and its further lines."""
+    report, own_servers = control.report(), control.reconciler.rollout.last_good_or_candidate.own_servers
+    names = server_names(report, name)
+    return await read_workers(master, names, services, FurtherLines(report, names, own_servers))
+
+
 def balancer_answers(control: Control, master: Master) -> Mapping[str, Answer]:
-    reconciler = control.reconciler
+    reconciler, workers_of = control.reconciler, partial(_workers_of, control, master)
 
     async def state(_: bytes) -> bytes:
         now = control.report()  # here, since the loop changes what it reads
@@ -181,9 +190,9 @@ def balancer_answers(control: Control, master: Master) -> Mapping[str, Answer]:
         return await asyncio.to_thread(lambda: balancer_query.payload_of(own_state(now)))
 
     async def close(name: str, services: Sequence[str]) -> None:
-        names = server_names(control.report(), name)
-        for worker in await read_workers(master, names, services):
-            wanted = wanted_servers(control.report(), names, services)
+        names, workers = server_names(control.report(), name), await workers_of(name, services)
+        for worker in workers:
+            wanted = wanted_servers(control.report(), names, services).union(open_lines(workers))
             busy = {(each.service, each.name): each.sessions for each in worker.servers if each.sessions}
             if servers := busy.keys() - wanted:
                 await close_sessions(master, worker, servers)
@@ -197,13 +206,14 @@ def balancer_answers(control: Control, master: Master) -> Mapping[str, Answer]:
         try:
             if closes:
                 await close(name, services)
-            workers = await read_workers(master, server_names(control.report(), name), services)
+            workers = await workers_of(name, services)
         except ProxyError as error:
             return server_use_query.refusal_of(str(error))
         contents = reconciler.decider.outcome.desired.contents if reconciler.decider.outcome else None
         report, settings = control.report(), reconciler.rollout.last_good_or_candidate.settings
         timing = CheckTiming(contents.options if contents else {}, settings.proxy.server_timeout_s)
-        found = use_of(report, timing, workers, name, services, contents.proxies if contents else {})
+        found = use_of(report, timing, without_further(workers), name, services, contents.proxies if contents else {})
+        found = with_further(found, workers)
         failure = "" if found.unhealthy else await why_pending_check_fails(report, settings, name)
         return server_use_query.answer_of(replace(found, unhealthy=failure, not_back=failure) if failure else found)
 
@@ -230,10 +240,17 @@ async def _services_of_host(reconciler: Reconciler, payload: bytes) -> bytes:
 async def _forget(reconciler: Reconciler, missing: MissingSearch, payload: bytes) -> bytes:
     name = payload.decode("ascii", "replace")
     response: str = reconciler.catalog.forget(name)
-    if response == forget_query.UNKNOWN and await missing.give_up(name):
-        response = forget_query.FORGOTTEN
+    if response == forget_query.UNKNOWN:
+        had_notes = reconciler.end_notes(name)
+        if await missing.give_up(name) or had_notes:
+            response = forget_query.FORGOTTEN
     reconciler.wake("operator")
     return response.encode()
+
+
+async def _end_notes(reconciler: Reconciler, payload: bytes) -> bytes:
+    had_notes = reconciler.end_notes(*server_use_query.asked_in(payload))
+    return (forget_query.FORGOTTEN if had_notes else forget_query.UNKNOWN).encode()
 
 
 BALANCERS_WITHIN_S = 2.0
@@ -304,6 +321,7 @@ def serf_parts(settings: Settings, control: Control) -> Iterator[Part]:
         yield missing.run
     maintenance = Maintenance(settings, reconciler)
     yield maintenance.run
+    yield StoredNotes(settings.proxy.state_dir, reconciler.haproxy.manual.notes).run
     responder = partial(
         BalancerResponder,
         address=serf.host_port,
@@ -311,9 +329,13 @@ def serf_parts(settings: Settings, control: Control) -> Iterator[Part]:
         is_agent_up=lambda: not reconciler.agent.reachability.error,
         retry_s=serf.backoff_first_s,
     )
-    answers = balancer_answers(control, impatient_master(settings.proxy))
-    forget = partial(_forget, reconciler, missing)
-    yield responder(answers={**answers, maintenance_query.QUERY: maintenance.answer, forget_query.QUERY: forget}).run
+    answers: Mapping[str, Answer] = {
+        **balancer_answers(control, impatient_master(settings.proxy)),
+        maintenance_query.QUERY: maintenance.answer,
+        forget_query.QUERY: partial(_forget, reconciler, missing),
+        forget_query.END_NOTES: partial(_end_notes, reconciler),
+    }
+    yield responder(answers=answers).run
     # A watch asks many times a second. On a busy machine, the wait of its own deploy would starve behind it.
     trials = TrialRequests(
         control.steering.deploys, control.report, lambda: reconciler.rollout.last_good_or_candidate.services

@@ -206,7 +206,12 @@ def with_nodes(lines: ServersByBackend, nodes: Mapping[str, str]) -> ServersByBa
 
 
 def _weight(server: RunningServer, service: ServiceSettings) -> int:
-    """Return the weight of an inherited line; HAProxy's own says nothing about it where weights are adjusted."""
+    """Return the weight of an inherited line; HAProxy's own says nothing about it where weights are adjusted.
+
+    A manual drain has weight 0 in a worker that has read it from the state file, and would look like one by a tag.
+    """
+    if server.state is AdminState.DRAIN and not server.weight:
+        return service.weight
     return service.weight if service.has_own_weights and server.weight else server.weight
 
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from typing import Protocol
 
 from rosterd.errors import ProxyUnreachable
-from rosterd.model import ServerKey
+from rosterd.model import Address, ServerKey
 from rosterd.proxy.reload import Master
 from rosterd.proxy.runtime_api.master import SHOW_OLD_WORKER, SHOW_SESSIONS, by_master, connections_in, sessions_in
 from rosterd.proxy.runtime_api.stats import SHOW_SERVER_STAT, stat_rows
@@ -34,6 +35,8 @@ class ServerStat:
     """True if it has had requests that were not balanced, as with a cookie."""
     unused_s: float = math.inf
     """Whole seconds since its last request began."""
+    is_further: bool = False
+    """True for a further line that the template writes for the member, which rosterd does not manage."""
 
     @property
     def is_open(self) -> bool:
@@ -62,15 +65,26 @@ class WorkerUse:
     """The time since the reload that has started the current worker, and its counters."""
 
 
-async def read_workers(master: Master, names: Collection[str], services: Collection[str]) -> tuple[WorkerUse, ...]:
-    """Ask all workers for the servers of these names, in these services or in all if none is given.
+class Further(Protocol):
+    """A member's further lines among the servers at its address."""
+
+    @property
+    def address(self) -> Address | None: ...
+
+    def __contains__(self, key: ServerKey) -> bool: ...
+
+
+async def read_workers(
+    master: Master, names: Collection[str], services: Collection[str], further: Further | None = None
+) -> tuple[WorkerUse, ...]:
+    """Ask all workers for the servers of these names and the `further` ones, in these services or else in all.
 
     Raises `ProxyUnreachable` or `ProxyGarbled`.
     """
     processes, found = await master.processes(), []
     for worker in (*processes.workers, *processes.old_workers):
         answer = await master.socket.ask(by_master(SHOW_SERVER_STAT, worker.pid))
-        servers = tuple(each for each in _servers(answer, names) if not services or each.service in services)
+        servers = tuple(each for each in _meant(answer, names, further) if not services or each.service in services)
         is_old, unassigned = worker in processes.old_workers, 0
         if is_old and any(each.is_open for each in servers):
             answer = await master.socket.ask(by_master(SHOW_OLD_WORKER, worker.pid))
@@ -96,9 +110,25 @@ async def close_sessions(master: Master, worker: WorkerUse, servers: Collection[
         await master.socket.ask(by_master(";".join(commands[first : first + MAX_COMMANDS]), worker.pid))
 
 
-def _servers(answer: str, names: Collection[str]) -> Iterator[ServerStat]:
+def _meant(answer: str, names: Collection[str], further: Further | None) -> Iterator[ServerStat]:
+    address = further.address if further else None
+    column = "" if address is None else f",[{address}]:" if address.version == 6 else f",{address}:"
+    for server in _servers(answer, names, column):
+        if further and (server.service, server.name) in further:
+            yield replace(server, is_further=True)
+        elif server.name in names:
+            yield server
+
+
+def _servers(answer: str, names: Collection[str], address_column: str) -> Iterator[ServerStat]:
+    """Yield the servers that have one of these names, or whose row has this start of an address."""
+
+    def is_meant(line: str) -> bool:
+        is_at_address = bool(address_column) and address_column in line
+        return is_at_address or not line.strip() or line.partition(",")[2].partition(",")[0] in names
+
     header, *lines = answer.splitlines(keepends=True) or [""]
-    meant = (line for line in lines if not line.strip() or line.partition(",")[2].partition(",")[0] in names)
+    meant = filter(is_meant, lines)
     rows = stat_rows(
         SHOW_SERVER_STAT,
         "".join([header, *meant]),

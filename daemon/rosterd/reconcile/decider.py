@@ -108,11 +108,14 @@ class Decider:
     def overrides(self) -> Mapping[ServerKey, AdminState]:
         """The manual overrides on the servers of services; other backends belong to the template.
 
-        In reload mode an override ends with its worker, since a file cannot express a drain.
+        They include the notes of members that are away. In reload mode an override ends with a worker that does not
+        show it, since a file cannot express a drain.
         """
+        manual = self._haproxy.manual
         at_run_time = self._rollout.last_good_or_candidate.settings.proxy.apply_mode == "runtime"
-        states = self._haproxy.manual.all if at_run_time else self._haproxy.manual.shown
-        return {key: state for key, state in states.items() if key[0] in self._services} if states else states
+        states = {**manual.notes.pending, **(manual.all if at_run_time else manual.shown)}
+        services = self._services if states else ()
+        return {key: state for key, state in states.items() if key[0] in services}
 
     @property
     def check_interval_factors(self) -> Mapping[str, int]:

@@ -13,7 +13,19 @@ from pathlib import Path
 import structlog
 
 from rosterd.errors import ProxyError, SerfError
-from rosterd.model import Action, Address, AddServer, Running, RunningServer, ServerKey, Snapshot, Wait
+from rosterd.model import (
+    Action,
+    Address,
+    AddServer,
+    AdminState,
+    Running,
+    RunningServer,
+    ServerKey,
+    SetState,
+    SetWeight,
+    Snapshot,
+    Wait,
+)
 from rosterd.model.layered import changed_keys
 from rosterd.model.running import CheckFailure
 from rosterd.proxy.reload import Master
@@ -24,6 +36,7 @@ from rosterd.reconcile.journal import Journal
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.planning.transitions import Transitions
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership, Silence
+from rosterd.settings import Settings
 from rosterd.system.event_loop import LongSteps, next_time
 from rosterd.telemetry.metrics import Metrics
 from rosterd.telemetry.trace import Word
@@ -299,14 +312,40 @@ class Observer:
         self._haproxy.note_passed(passed, pid)
 
     def note_desired(self, outcome: Outcome) -> None:
-        """Drop the overrides that a new worker should not get back: those of servers that are no longer desired.
+        """Update the notes, and drop the overrides that a new worker should not get back: those of undesired servers.
 
-        In reload mode that is all of them, since a configuration file cannot express a drain.
+        In reload mode that is all of them, and no drain has a note, since a configuration file cannot express one.
         """
-        if outcome.revision.settings.proxy.apply_mode == "reload":
-            self._haproxy.manual.restore_only(())
+        manual, settings = self._haproxy.manual, outcome.revision.settings
+        is_by_reload = settings.proxy.apply_mode == "reload"
+        if settings.policy.stable_addresses:
+            lasting = {key: state for key, state in manual.all.items() if state is AdminState.MAINT or not is_by_reload}
+            manual.notes.follow(lasting, outcome.decision.lines, outcome.table)
+        if is_by_reload:
+            manual.restore_only(())
         elif self._haproxy.running is not None:
-            self._haproxy.manual.restore_only(outcome.desired.keys)
+            manual.restore_only(outcome.desired.keys)
+
+    def review_notes(self, settings: Settings) -> None:
+        """End the notes that the members, HAProxy or these settings have outdated."""
+        notes = self._haproxy.manual.notes
+        if not settings.policy.stable_addresses:
+            notes.clear()
+        elif notes.pending:
+            notes.end_outdated(self._membership.table, self._haproxy.running)
+
+    def note_late_overrides(self, done: Sequence[Action], before: Running, after: Running) -> None:
+        """Note the maintenance that an operator has set since the last poll, on a server that `done` began to remove.
+
+        With weight 0 it looks like the daemon's own from now on. A script may well stop the agent within a second.
+        """
+        changed = {(each.service, each.name) for each in done if isinstance(each, SetState)}
+        for service, name in ((each.service, each.name) for each in done if isinstance(each, SetWeight)):
+            if (service, name) in changed or (service, name) not in self._transitions.departed:
+                continue
+            old, new = (each.backends.get(service, {}).get(name) for each in (before, after))
+            if old and new and (old.state, new.state) == (AdminState.READY, AdminState.MAINT):
+                self._haproxy.manual.notes.add((service, name), AdminState.MAINT, self._membership.table)
 
     async def _miss(self, error: ProxyError) -> None:
         """Ask the master about a worker that does not respond."""

@@ -8,7 +8,7 @@ restart of either side needs no special handling: the next pass finds the differ
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterable, Iterator
+from collections.abc import Callable, Collection, Coroutine, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -275,7 +275,7 @@ class Reconciler:
 
     @contextmanager
     def _logging_overrides(self) -> Iterator[None]:
-        """Log the manual overrides that an observation of HAProxy reveals."""
+        """Log the manual overrides that begin or end within this context."""
         before = self.decider.overrides
         yield
         self._journal.overrides_changed(before, self.decider.overrides)
@@ -298,6 +298,8 @@ class Reconciler:
         self._journal.members_changed(await self.decider.take_members(now))
         if await self._update_services(now):
             self._journal.members_changed(await self.decider.take_members(now))  # tags for a new service count now
+        with self._logging_overrides():
+            self.observer.review_notes(self.rollout.last_good_or_candidate.settings)
         self._steer(now)
         # Only a running HAProxy can try a candidate. One that is about to start gets what is known to work.
         revision = self.rollout.in_force(now) if self.haproxy.running else self.rollout.last_good_or_candidate
@@ -347,7 +349,8 @@ class Reconciler:
         goal = await self.decider.goal(outcome, now)
         if (proven := goal.proven) is not None:
             self.decider.commit(proven)
-            self.observer.note_desired(proven)
+            with self._logging_overrides():
+                self.observer.note_desired(proven)
             removed = removed_services(self.membership.table, self.catalog.claims)
             self._certificates.want(proven.revision.settings, proven.revision.services, removed)
             self._deps.record(proven, now)
@@ -455,6 +458,8 @@ class Reconciler:
         self.observer.note_actions(done, running.pid)
         with self._logging_overrides():
             await self.observer.see(after, sent_at)
+            if self.rollout.last_good_or_candidate.settings.policy.stable_addresses:
+                self.observer.note_late_overrides(done, running, after)
         if not done:
             self.polls.request(self._clock())
             return
@@ -504,6 +509,7 @@ class Reconciler:
     async def _reload(self, plan: Reload, outcome: Outcome) -> None:
         trace = self._journal.detach_trace()
         self.planner.expect_new_worker()
+        self._deps.installer.members = outcome.desired.contents.options if outcome.desired.contents else ()
         detour = None
         if self.observer.silence.has_lost_socket:
             detour = await self._deps.renderer.configuration(outcome.revision, outcome.detour_variables())
@@ -651,6 +657,13 @@ class Reconciler:
     def request_reload(self, *, is_forced: bool) -> None:
         self.file_reloads.request(is_forced=is_forced)
         self.wake("operator")
+
+    def end_notes(self, name: str, services: Collection[str] = ()) -> bool:
+        """End the manual states that only notes hold for a member or node. Returns whether it had any."""
+        with self._logging_overrides():
+            has_ended = self.haproxy.manual.notes.end(name, services)
+        self.wake("operator")
+        return has_ended
 
     def override_guard(self) -> None:
         self.decider.override_guard()

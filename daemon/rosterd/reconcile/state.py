@@ -29,6 +29,7 @@ from rosterd.model.member import MissingNode
 from rosterd.model.members_only import MembersOnly
 from rosterd.policy import answer_of
 from rosterd.proxy.runtime_api.master import Processes
+from rosterd.reconcile.manual_notes import ManualNotes
 
 STARTS_WITHIN_S = 10.0
 """How long the agent and HAProxy may take to start beside the daemon before their silence is worth a warning."""
@@ -87,11 +88,13 @@ class ManualStates:
 
     An override is restored on a new worker until it is seen there or the server is no longer desired, so neither a
     reload nor a crash clears it. A server that a new worker has in maintenance only because its file says `disabled` (a
-    `default-server disabled`, or an outdated file) is not an override.
+    `default-server disabled`, or an outdated file) is not an override. `notes` keep the overrides of members that
+    are away.
     """
 
     def __init__(self) -> None:
         self.shown: Mapping[ServerKey, AdminState] = {}
+        self.notes = ManualNotes()
         self._restoring: Mapping[ServerKey, AdminState] = {}
         self._disabled_by_file: frozenset[ServerKey] = frozenset()
         self._pid = 0
@@ -107,7 +110,7 @@ class ManualStates:
         """Take the states that the worker `pid` shows; `disabled` are the servers that its file disables."""
         is_new = pid != self._pid
         if is_new and self._pid:
-            self._disabled_by_file = disabled - self.all.keys()
+            self._disabled_by_file = disabled - self.all.keys() - self.notes.pending.keys()
         self._disabled_by_file &= shown.keys()
         if self._disabled_by_file:
             shown = {key: state for key, state in shown.items() if key not in self._disabled_by_file}

@@ -61,6 +61,7 @@ class TestStatus:
             "declaration_errors": [],
             "host_problems": [],
             "missing_nodes": [],
+            "manual_notes": [],
             "crashing": [],
             "full_disks": [],
             "blocked_udp": None,
@@ -103,6 +104,7 @@ class TestStatus:
                     "removed": False,
                     "rollback": None,
                     "maintenance": False,
+                    "sticky": None,
                     "missing_auth_server": None,
                     "degraded": None,
                     "routing": {

@@ -8,6 +8,7 @@ not a difference. A change that this HAProxy cannot take at run time is a reason
 - In a burst or a large backend, the daemon checks new servers before it adds them: see `own_checks`.
 - A server whose first check HAProxy has skipped gets a probe, which makes that check: see `probes`.
 - A server whose check hangs although it responds again is removed and added anew: nothing else ends that check.
+- A new server with a manual state gets its weight in the step after that state, so that no request reaches it.
 - A server is removed in steps: weight 0, maintenance, deletion. The last two wait for its requests to finish, up to the
   drain deadline.
 - A server that is to be removed keeps its traffic while no other one serves and one is about to. Any larger minimum is
@@ -229,6 +230,9 @@ class RuntimeStep:
         has_old_probe = (service, server.name) in self._running.probes  # it is removed in this step
         if with_probe and _takes_traffic(server) and "check" in action.options and not has_old_probe:
             self._probe(service, server, waited_s=0.0)
+        # An agent's percentages refer to the weight of the addition, which itself sets 0 for such a server.
+        if server.is_by_hand and "agent-check" not in action.options:
+            action = replace(action, server=server.with_weight(0))
         if self._act(action):
             state = state_in_haproxy(server)
             if state is not AdminState.READY:
@@ -296,6 +300,8 @@ class RuntimeStep:
         if found.agent is AgentCheck.OFF and _takes_traffic(server) and found.check_failure and not found.up:
             return  # enabling the agent check would mark a failed server up
         self._act(SetWeight(service, name, server.weight))
+        if server.is_by_hand:
+            return  # the agent check would end the manual state
         if found.agent is AgentCheck.OFF and weight == 0 and not _has_stale_initial_weight(server, found):
             self._act(EnableAgent(service, name))
 

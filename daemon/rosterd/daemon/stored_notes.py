@@ -1,0 +1,80 @@
+"""Keeps the notes of manual states in the state directory, so that they outlive the daemon and its container."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Any, Final
+
+import structlog
+
+from rosterd.members.validation import NAME
+from rosterd.model import AdminState, ServerKey
+from rosterd.reconcile.manual_notes import ManualNote, ManualNotes
+from rosterd.system.stored_json import StoredJson
+
+log = structlog.get_logger(__name__)
+
+FILE: Final = "manual-states.json"
+
+_STATES: Final = {each.value: each for each in (AdminState.DRAIN, AdminState.MAINT)}
+
+
+class StoredNotes:
+    """Restores the notes when it is built, and writes each change while it runs."""
+
+    def __init__(self, state_dir: Path, notes: ManualNotes) -> None:
+        self._file = StoredJson(state_dir / FILE, _notes_in)
+        self._notes = notes
+        self._changed = asyncio.Event()
+        try:
+            notes.restore(self._file.read() or {})
+        except (OSError, ValueError) as error:
+            self._log_failure(error)
+        notes.on_change = self._changed.set
+
+    async def run(self) -> None:
+        writing: asyncio.Task[None] | None = None
+        try:
+            while True:
+                await self._changed.wait()
+                self._changed.clear()
+                writing = asyncio.create_task(asyncio.to_thread(self._write, self._notes.all))
+                await asyncio.shield(writing)
+        finally:
+            if writing is not None:
+                await asyncio.wait({writing})  # a thread cannot be cancelled
+            if self._changed.is_set():
+                self._write(self._notes.all)
+
+    def _write(self, notes: Mapping[ServerKey, ManualNote]) -> None:
+        rows = [
+            {
+                "service": service,
+                "server": name,
+                "node": note.node,
+                "address": str(note.address),
+                "state": note.state.value,
+            }
+            for (service, name), note in notes.items()
+        ]
+        try:
+            self._file.write({"servers": rows})
+        except (OSError, ValueError) as error:
+            self._log_failure(error)
+
+    def _log_failure(self, error: Exception) -> None:
+        effect = "a member that is away while the daemon restarts returns without its manual state"
+        log.warning("manual_states.backup_failed", error=f"{self._file.path}: {error}", effect=effect)
+
+
+def _notes_in(stored: Any) -> Mapping[ServerKey, ManualNote]:  # noqa: ANN401  any JSON value
+    notes = {}
+    for row in stored["servers"]:
+        if not NAME.fullmatch(row["server"]):
+            raise ValueError(f"{row['server']!r} is no server's name")
+        note = ManualNote(_STATES[row["state"]], ip_address(row["address"]), str(row["node"]))
+        notes[str(row["service"]), row["server"]] = note
+    return notes

@@ -1,0 +1,138 @@
+"""Remembers the manual states of members, so that a machine that reboots stays out. Pure.
+
+HAProxy loses a manual state with its server. The note of it applies again when the member returns with its Serf name
+and address. That needs stable addresses: otherwise the same name and address may be another machine.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, replace
+from typing import Final
+
+from rosterd.members.table import Table
+from rosterd.model import Address, AdminState, Running, ServerKey, Status
+from rosterd.policy import ServersByBackend
+
+MAX_AWAY: Final = 1000
+"""Maximum number of notes for members without a server. Beyond it, the oldest ones end."""
+
+
+@dataclass(frozen=True, slots=True)
+class ManualNote:
+    """The manual state of a member's server, with the address and the node that the member had."""
+
+    state: AdminState
+    address: Address
+    node: str
+    is_pending: bool = False
+    """True while HAProxy does not hold the state: from the removal of the server until it shows the state again."""
+
+
+class ManualNotes:
+    """The notes by service and server, oldest first."""
+
+    def __init__(self) -> None:
+        self.all: Mapping[ServerKey, ManualNote] = {}
+        self.pending: Mapping[ServerKey, AdminState] = {}
+        """The states that only a note holds."""
+        self.on_change: Callable[[], object] = lambda: None
+        self._ended: frozenset[ServerKey] = frozenset()
+        """Notes that have ended while HAProxy still has the leaving server with its state."""
+
+    def restore(self, stored: Mapping[ServerKey, ManualNote]) -> None:
+        """Take the notes of an earlier daemon. HAProxy may have restarted too, so all of them are pending."""
+        self._set({key: replace(note, is_pending=True) for key, note in stored.items()})
+
+    def end_outdated(self, table: Table, running: Running | None) -> None:
+        """End the pending notes that must not enter the next decision."""
+        self._end([key for key in self.pending if _is_enabled(key, running) or _has_moved(key, self.all[key], table)])
+
+    def follow(self, states: Mapping[ServerKey, AdminState], lines: ServersByBackend, table: Table) -> None:
+        """Update the notes after a decision for these `lines`; `states` are the manual states that HAProxy holds."""
+        if not (states or self.all or self._ended):
+            return
+        self._ended = frozenset(key for key in self._ended if key in states and _is_away(key, lines))
+        notes = {}
+        for key in dict.fromkeys((*self.all, *states)):
+            if key[0] not in lines or key in self._ended:
+                continue
+            if note := _next_note(key, self.all.get(key), states.get(key), lines, table):
+                notes[key] = note
+        for key in [key for key in notes if _is_away(key, lines)][:-MAX_AWAY]:
+            del notes[key]
+        self._set(notes)
+
+    def add(self, key: ServerKey, state: AdminState, table: Table) -> None:
+        """Note a state that was found only while its server was being removed."""
+        if note := _new_note(key, state, None, table):
+            self._set({**self.all, key: replace(note, is_pending=True)})
+
+    def end(self, name: str, services: Collection[str] = ()) -> bool:
+        """End the pending notes of a member or node, in these services or in all. Returns whether it had any."""
+        of_node = (key for key in self.pending if name in (key[1], self.all[key].node))
+        keys = [key for key in of_node if not services or key[0] in services]
+        self._end(keys)
+        return bool(keys)
+
+    def clear(self) -> None:
+        self._set({})
+
+    def away(self, lines: ServersByBackend) -> Mapping[ServerKey, ManualNote]:
+        """Return the notes of the members that have no server among these `lines`."""
+        return {key: self.all[key] for key in self.pending if _is_away(key, lines)}
+
+    def _end(self, keys: Collection[ServerKey]) -> None:
+        if ended := frozenset(keys):
+            self._ended |= ended
+            self._set({key: note for key, note in self.all.items() if key not in ended})
+
+    def _set(self, notes: Mapping[ServerKey, ManualNote]) -> None:
+        if notes != self.all:
+            self.all = notes
+            self.pending = {key: note.state for key, note in notes.items() if note.is_pending}
+            self.on_change()
+
+
+def _next_note(
+    key: ServerKey, note: ManualNote | None, state: AdminState | None, lines: ServersByBackend, table: Table
+) -> ManualNote | None:
+    server = lines[key[0]].get(key[1])
+    if server is not None and state is not None:
+        return _new_note(key, state, server.address, table)
+    if server is not None:
+        # Unless the note is pending, HAProxy has held the state, and an operator or a tag has ended it there.
+        return note if note is not None and note.is_pending else None
+    if note is None and state is not None:
+        note = _new_note(key, state, None, table)
+    if note is None:
+        return None
+    return note if note.is_pending else replace(note, is_pending=True)
+
+
+def _new_note(key: ServerKey, state: AdminState, address: Address | None, table: Table) -> ManualNote | None:
+    """Return None for a server without a member, and for a Docker host's container, whose name a deploy ends."""
+    entry = table.entries.get(key[1])
+    if entry is None or (entry.record is not None and entry.record.is_listed):
+        return None
+    if address is None and entry.subject is not None:
+        address = entry.subject.address
+    return None if address is None else ManualNote(state, address, entry.node)
+
+
+def _is_away(key: ServerKey, lines: ServersByBackend) -> bool:
+    return key[1] not in lines.get(key[0], {})
+
+
+def _is_enabled(key: ServerKey, running: Running | None) -> bool:
+    """True if HAProxy has the server in the traffic, as after an `enable server` while no daemon ran."""
+    server = running.backends.get(key[0], {}).get(key[1]) if running else None
+    return server is not None and server.state is AdminState.READY and server.weight > 0
+
+
+def _has_moved(key: ServerKey, note: ManualNote, table: Table) -> bool:
+    """True if the member is back at another address, or its node at the same address under another Serf name."""
+    entry = table.entries.get(key[1])
+    if entry is not None and entry.status is Status.ALIVE and entry.subject is not None:
+        return entry.subject.address not in (None, note.address)
+    return any(table.entries[name].node == note.node for name in table.alive_at.get(note.address, ()))
