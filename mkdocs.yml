@@ -74,6 +74,7 @@ nav:
       - Metrics: docs/reference/metrics.md
       - Log events: docs/reference/log-events.md
       - Exit codes: docs/reference/exit-codes.md
+      - Manual states: docs/reference/manual-states.md
       - Long outages: docs/reference/outages.md
       - Limits: docs/reference/limits.md
   - Project:

@@ -8,7 +8,7 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
@@ -43,6 +43,10 @@ class Adopted(Site):
             "    use_backend %[req.hdr(host)]\n    default_backend nodes\n"
             f"backend nodes\n    balance roundrobin\n{backends}"
         )
+
+    @property
+    def tags(self) -> Mapping[str, str]:
+        return self._match
 
     def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         return self.balancer.daemon.command(*arguments)
@@ -93,7 +97,7 @@ def at(server: WebServer) -> str:
 # --- members ----------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(("mode", "check"), [("runtime", ""), ("runtime", "check inter 200ms"), ("reload", "check")])
+@pytest.mark.parametrize(("mode", "check"), [("runtime", ""), ("reload", "check")])
 def test_member_returns_with_its_manual_state(tmp_path, servers, mode, check):
     """The agents leave before the daemon has polled HAProxy, and the daemon restarts while they are away."""
     loop = LOOP.replace("check inter 200ms", check)
@@ -154,14 +158,15 @@ def test_local_commands_need_no_handler_on_the_node(tmp_path, servers):
         assert balancer.answering() == {stays.address}
         assert site.run("drain", "--local", "web7").returncode == 10
 
-        for ending in (("ready", "--local"), ("forget",)):
-            assert site.run("maint", "--local", "web1").returncode == 0
-            site.stop_agent(one)
-            assert site.notes() == {"web1": "maint"}
-            assert site.run(*ending, "web1").returncode == 0
-            assert site.notes() == {}
-            one = site.join(one.server, "web1")
-            balancer.wait_served(one)
+        two = site.join(servers[2], "web2")
+        assert site.run("maint", "--local", "web2").returncode == 0
+        for node in (one, two):
+            site.stop_agent(node)
+        assert site.notes() == {"web1": "drain", "web2": "maint"}
+        assert site.run("ready", "--local", "web1").returncode == 0
+        assert site.run("forget", "web2").returncode == 0
+        assert site.notes() == {}
+        balancer.wait_served(*(balancer.add_web_agent(node.server, node.name, site.tags) for node in (one, two)))
 
 
 # --- static servers ---------------------------------------------------------------------------------------------

@@ -389,7 +389,7 @@ def drain(
     names = nodes.full_names(settings, names)
     if not force:
         nodes.refuse_unknown_services(settings, names)
-        nodes.refuse_last(settings, names, is_drain=True)
+        nodes.refuse_last(settings, names, is_drain=True, is_local=local)
     if local:
         command = local_states.LocalCommand(settings, response_s, wait_s, reason, as_json=as_json)
         command.take_out(names, AdminState.DRAIN, close=close)
@@ -436,7 +436,7 @@ def maint(
     names = nodes.full_names(settings, names)
     if not force:
         nodes.refuse_unknown_services(settings, names)
-        nodes.refuse_last(settings, names)
+        nodes.refuse_last(settings, names, is_local=local)
     if local:
         local_states.LocalCommand(settings, timeout, 0, reason, as_json=as_json).take_out(names, AdminState.MAINT)
         return 0

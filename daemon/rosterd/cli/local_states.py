@@ -90,15 +90,20 @@ def _has_note(target: Target, status: schema.Status) -> bool:
     return any(target.has(row["service"], row["server"]) for row in status["manual_notes"])
 
 
+def _weightless_in(target: Target, status: schema.Status) -> str:
+    """Return the services in which the target's server has weight 0, with commas."""
+    return ", ".join(service["name"] for service, row in _servers_of(target, status) if row["weight"] == 0)
+
+
 def refuse_unfit(target: Target, status: schema.Status) -> None:
     """Raise NodeUnknown unless each server that the target means exists, and can hold a manual state."""
-    rows = {service["name"]: row for service, row in _servers_of(target, status)}
+    services = {service["name"] for service, _ in _servers_of(target, status)}
     explain = f"`{advice.rosterd('explain', target.node)}` says why"
-    if not rows or not rows.keys() >= set(target.services):
+    if not services or not services.issuperset(target.services):
         raise NodeUnknown(f"{target} has no server on this balancer, so nothing was changed: {explain}")
-    if weightless := sorted(service for service, row in rows.items() if row["weight"] == 0):
+    if weightless := _weightless_in(target, status):
         raise NodeUnknown(
-            f"{target.node} is out of {', '.join(weightless)} already, by its tags or its weight, and a manual state "
+            f"{target.node} is out of {weightless} already, by its tags or its weight, and a manual state "
             f"would not last there, so nothing was changed: {explain}"
         )
 
@@ -187,9 +192,11 @@ class LocalCommand:
         """Set the state, and print the result. Raises NodeUnknown before any change, or NodeUnmoved."""
         await self._find(names)
         targets, status = tuple(dict.fromkeys(self._targets.values())), await self._status()
-        if state is not AdminState.READY:
-            for target in targets:
+        for target in targets:
+            if state is not AdminState.READY:
                 refuse_unfit(target, status)
+            elif weightless := _weightless_in(target, status):
+                show_line(f"{target.node} stays out of {weightless}, by its tags or its weight")
         rows = await self._converge(targets, state)
         await announce_act(self._agent, f"{state.value} --local {' '.join(names)}", self._reason)
         self._show({"state": state.value, "nodes": rows})
@@ -225,15 +232,14 @@ class LocalCommand:
     async def _step(self, target: Target, state: AdminState, status: schema.Status) -> bool:
         """Send what is missing, and return whether HAProxy and the daemon had the state already."""
         states = wanted_states(target, status, state, is_by_reload=self._is_by_reload)
+        has_note = False
         if state is AdminState.READY:
             # Also for a member that is back: its note is not listed, and lasts until HAProxy shows the state.
-            response = await self._ask(END_NOTES, target)
-            if response != UNKNOWN.encode() or _has_note(target, status):
-                return False
+            has_note = await self._ask(END_NOTES, target) != UNKNOWN.encode() or _has_note(target, status)
         if actions := tuple(_actions(states, await observe(self._haproxy))):
             await carry_out(self._haproxy, actions)
             return False
-        return _is_shown(target, states, status)
+        return not has_note and _is_shown(target, states, status)
 
     async def _status(self) -> schema.Status:
         return await asyncio.to_thread(ask_status, self._settings_file)

@@ -46,13 +46,15 @@ from rosterd_node import advice
 from rosterd_node.node_update import NodeUpdate
 
 
-def refuse_last(settings_file: Path | None, names: Sequence[str], *, is_drain: bool = False) -> None:
+def refuse_last(
+    settings_file: Path | None, names: Sequence[str], *, is_drain: bool = False, is_local: bool = False
+) -> None:
     """Raise NodeIsLast if a service would have no healthy server without these nodes.
 
     The check is skipped without a local daemon: the commands also work on web nodes.
     """
     with contextlib.suppress(DaemonUnreachable):
-        if lines := last_servers(*status_and_members(settings_file), names, is_drain=is_drain):
+        if lines := last_servers(*status_and_members(settings_file), names, is_drain=is_drain, is_local=is_local):
             raise NodeIsLast("\n".join(lines))
 
 
@@ -164,8 +166,6 @@ async def _set_state(
     if state is AdminState.READY:
         await asyncio.to_thread(_name_manual_states, settings_file, [each.node for each in outcomes])
     if problems := refusals(outcomes, state):
-        if unmoved := [each.node.path for each in outcomes if isinstance(each, NotShown) and not each.node.host_agent]:
-            problems.append(f"for one balancer alone, run there: `{advice.rosterd(word, '--local', *unmoved)}`")
         raise NodeUnmoved("\n".join(problems))
 
 

@@ -289,7 +289,11 @@ class StateChange:
             tag = asked.node.tags[0]
             why = f"says that it is done, but its tag `{tag}` is not seen here {within}: compare `{advice.MEMBERS}`"
         elif asked.received:
-            why = f"received the query but did not respond {within}: its agent has no handler for {QUERY}, or it failed"
+            local = _local_command(self._state, asked.node.path)
+            why = (
+                f"received the query but did not respond {within}: its agent has no handler for {QUERY}, or it failed; "
+                f"on one balancer alone: `{local}`"
+            )
         else:
             why = f"did not acknowledge the query {within}: {self._udp_remedy(asked.node.name)}"
         return NotShown(asked.node, f"{asked.node} {why}")
@@ -301,6 +305,17 @@ class StateChange:
             f"queries travel by UDP, so unless it has just stopped, open {next(ports, 'its gossip port')} "
             "and this machine's gossip port in each firewall between them"
         )
+
+
+def _local_command(state: AdminState, path: str) -> advice.Command:
+    """Return the command that sets the state on one balancer, without the node."""
+    match state:
+        case AdminState.DRAIN:
+            return advice.rosterd("drain", "--local", path)
+        case AdminState.MAINT:
+            return advice.rosterd("maint", "--local", path)
+        case AdminState.READY:
+            return advice.rosterd("ready", "--local", path)
 
 
 async def change_state(

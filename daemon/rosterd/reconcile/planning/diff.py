@@ -416,8 +416,12 @@ def _takes_traffic(server: Server) -> bool:
 
 
 def _has_stale_initial_weight(server: Server, found: RunningServer) -> bool:
-    """True if the agent's percentages would refer to an initial weight other than the desired one."""
-    return found.agent is not AgentCheck.NONE and server.weight not in (0, found.initial_weight)
+    """True if the agent's percentages would refer to an initial weight other than the desired one.
+
+    That does not matter during a manual state, in which the agent check is off, and a drained line has weight 0.
+    """
+    has_agent = found.agent is not AgentCheck.NONE and not server.is_by_hand
+    return has_agent and server.weight not in (0, found.initial_weight)
 
 
 def _is_in(found: RunningServer) -> bool:

@@ -1,0 +1,124 @@
+"""When the note of a member's manual state begins and ends, and how it is stored."""
+
+from __future__ import annotations
+
+import asyncio
+from ipaddress import IPv4Address
+
+import pytest
+from structlog.testing import capture_logs
+
+from rosterd.daemon.stored_notes import FILE, StoredNotes
+from rosterd.model import AdminState, Running, RunningServer, Server
+from rosterd.reconcile.manual_notes import MAX_AWAY, ManualNote, ManualNotes
+from testbed.members import record, table_of
+from tests.support.loop import SETTINGS, loop_beside_haproxy
+
+READY, DRAIN, MAINT = AdminState.READY, AdminState.DRAIN, AdminState.MAINT
+ADDRESS = IPv4Address("10.0.0.1")
+WEB = "nodes", "web1"
+SERVED = {"nodes": {"web1": Server("web1", 1, ADDRESS, 80, 100, MAINT)}}
+NOT_SERVED = {"nodes": {}}
+ALIVE, LEFT = (table_of(record("web1", status=status, node="one")) for status in ("alive", "left"))
+
+
+def away() -> ManualNotes:
+    notes = ManualNotes()
+    notes.follow({WEB: MAINT}, SERVED, ALIVE)
+    assert notes.pending == {}
+    notes.follow({}, NOT_SERVED, LEFT)
+    assert notes.pending == {WEB: MAINT}
+    return notes
+
+
+def test_note_is_pending_until_haproxy_shows_the_state_again():
+    notes = away()
+    notes.follow({}, SERVED, ALIVE)
+    assert (notes.pending, notes.away(SERVED)) == ({WEB: MAINT}, {})
+    notes.follow({WEB: MAINT}, SERVED, ALIVE)
+    assert notes.pending == {}
+    notes.follow({}, SERVED, ALIVE)
+    assert notes.all == {}
+
+
+@pytest.mark.parametrize(
+    ("members", "lasts"),
+    [
+        ([], True),
+        ([record("web1")], True),
+        ([record("web1", "10.0.0.2")], False),
+        ([record("web1", "10.0.0.2", "failed")], True),
+        ([record("web1-again", node="one")], False),
+        ([record("neighbour")], True),
+    ],
+)
+def test_note_is_for_one_name_at_one_address(members, lasts):
+    notes = away()
+    notes.end_outdated(table_of(*members), None)
+    assert bool(notes.all) is lasts
+
+
+@pytest.mark.parametrize(("weight", "lasts"), [(100, False), (0, True)])
+def test_stored_note_ends_if_the_server_was_enabled_while_no_daemon_ran(weight, lasts):
+    """Weight 0 is a drain in the file, from which HAProxy has restarted."""
+    notes = ManualNotes()
+    notes.restore({WEB: ManualNote(DRAIN, ADDRESS, "one")})
+    server = RunningServer("web1", 1, ADDRESS, 80, weight, READY, up=True, checked=True)
+    notes.end_outdated(ALIVE, Running("2.6", 1, "digest", {"nodes": {"web1": server}}, {}))
+    assert bool(notes.pending) is lasts
+
+
+def test_ended_note_does_not_return_while_its_server_is_leaving():
+    notes = away()
+    assert not notes.end("one", ["other-service"])
+    assert notes.end("one")
+    notes.follow({WEB: MAINT}, NOT_SERVED, LEFT)
+    assert notes.all == {}
+
+
+def test_note_ends_with_its_service():
+    notes = away()
+    notes.follow({}, {}, LEFT)
+    assert notes.all == {}
+
+
+def test_oldest_notes_end_beyond_the_maximum():
+    notes, keys = ManualNotes(), [("nodes", f"web{number}") for number in range(MAX_AWAY + 1)]
+    notes.restore(dict.fromkeys(keys, ManualNote(MAINT, ADDRESS, "one")))
+    notes.follow({}, NOT_SERVED, table_of())
+    assert list(notes.all) == keys[1:]
+
+
+@pytest.mark.parametrize("is_stable", [True, False])
+async def test_only_stable_addresses_keep_a_state_while_the_member_is_away(tmp_path, is_stable):
+    policy = SETTINGS.policy.model_copy(update={"stable_addresses": is_stable})
+    async with loop_beside_haproxy(tmp_path, SETTINGS.model_copy(update={"policy": policy})) as loop:
+        stays, web = record("web-1"), record("web-2", "10.0.0.2")
+        loop.members(stays, web)
+        await loop.turns(6)
+        loop.haproxy.execute("set server nodes/web-2 state drain")
+        loop.members(stays, record("web-2", "10.0.0.2", "left"))
+        await loop.turns(6)
+        assert "web-2" not in loop.reconciler.haproxy.running.backends["nodes"]
+        loop.members(stays, web)
+        await loop.turns(6)
+        server = loop.reconciler.haproxy.running.backends["nodes"]["web-2"]
+        assert (server.state, server.weight) == (DRAIN if is_stable else READY, 100)
+
+
+async def test_last_change_is_stored_when_the_daemon_stops(tmp_path):
+    notes, restored = ManualNotes(), ManualNotes()
+    running = asyncio.create_task(StoredNotes(tmp_path, notes).run())
+    await asyncio.sleep(0)
+    notes.add(WEB, DRAIN, LEFT)
+    running.cancel()
+    await asyncio.wait({running})
+    StoredNotes(tmp_path, restored)
+    assert restored.all == {WEB: ManualNote(DRAIN, ADDRESS, "one", is_pending=True)}
+
+
+def test_damaged_file_is_logged(tmp_path):
+    (tmp_path / FILE).write_text('{"version": 1, "servers": [{"server": "web1", "state": "up"}]}')
+    with capture_logs() as logs:
+        StoredNotes(tmp_path, ManualNotes())
+    assert [line["event"] for line in logs] == ["manual_states.backup_failed"]
