@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from rosterd.model import AdminState
+from rosterd.system.signals import RELOAD
 from rosterd_node import handover
 from rosterd_node.container import disable_stored_servers
 from testbed.balancer import Balancer, WebNode
@@ -52,7 +53,10 @@ class Adopted(Site):
         return self.balancer.daemon.command(*arguments)
 
     def reload(self) -> None:
-        assert self.run("reload").returncode == 0
+        daemon = self.balancer.daemon
+        mark = daemon.mark()
+        os.kill(daemon.pid, RELOAD)
+        daemon.wait_event("proxy.reloaded", mark)
         self.balancer.wait_converged()
 
     def state(self, name: str, backend: str = "nodes") -> AdminState | None:

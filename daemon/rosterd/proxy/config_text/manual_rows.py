@@ -1,7 +1,7 @@
 """The rows of the server state file by which static servers keep their manual states over a reload. Pure.
 
 The new worker reads the file before it takes a request, so a disabled server gets none in between. An edit of the
-server's own line ends the state. Members need no row: the daemon renders their states into the configuration.
+server's own line ends the state.
 
 Sources: HAProxy's management guide, "show servers state"; `src/server_state.c`.
 """
@@ -51,14 +51,21 @@ class ManualRow(NamedTuple):
 
 
 def manual_rows(servers_state: str, members: Container[ServerKey]) -> Iterator[ManualRow]:
-    """Yield the servers of a worker's `show servers state` that have a manual state, and are none of `members`."""
+    """Yield the rows for the manual states in a worker's `show servers state`.
+
+    The configuration has the states of `members`. Their row only keeps an agent check off, which would end that state.
+    """
     for words in map(str.split, _NOT_READY.findall(servers_state)):
         key = words[BACKEND_FIELD], words[SERVER_FIELD]
         admin_bits = int(words[ADMIN_FIELD]) & (FORCED_MAINT | FORCED_DRAIN | DISABLED_BY_LINE)
-        agent_bits = int(words[AGENT_FIELD])
-        is_agents_state = bool(agent_bits & ENABLED)  # a command and an agent check set the same bits
-        if not (admin_bits in _AS_ITS_LINE_SAYS or is_agents_state or key in members or key[1] == WAIT_SERVER):
-            yield ManualRow(key, words[PORT_FIELD], words[INITIAL_WEIGHT_FIELD], admin_bits, agent_bits & CONFIGURED)
+        agent_bits = int(words[AGENT_FIELD]) & (CONFIGURED | ENABLED)
+        if agent_bits & ENABLED or key[1] == WAIT_SERVER:
+            continue  # an agent check sets the same bits as a command
+        row = ManualRow(key, words[PORT_FIELD], words[INITIAL_WEIGHT_FIELD], admin_bits, agent_bits)
+        if key not in members and admin_bits not in _AS_ITS_LINE_SAYS:
+            yield row
+        elif key in members and agent_bits and admin_bits & FORCED_MAINT and words[WEIGHT_FIELD] != "0":
+            yield row._replace(admin_bits=0)
 
 
 def unedited(rows: Sequence[ManualRow], old_text: str, new_text: str) -> list[ManualRow]:

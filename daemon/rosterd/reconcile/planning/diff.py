@@ -259,7 +259,9 @@ class RuntimeStep:
             if found.agent is AgentCheck.ON:  # the agent check overrides any weight that we set
                 return
         is_out = not _takes_traffic(server) and (weight, found.state) != (server.weight, state)
-        if found.agent is AgentCheck.ON and is_out:
+        # The agent may have ended the maintenance of a `disabled` line, which `found` does not show.
+        may_be_in = found.agent is AgentCheck.ON and server.is_by_hand
+        if may_be_in or (found.agent is AgentCheck.ON and is_out):
             self._disable_agent(service, found)
             weight = 0
         is_added = found.check_off and not found.checked and found.state is AdminState.MAINT
@@ -268,7 +270,7 @@ class RuntimeStep:
         if (is_added or is_taken_out) and weight > 0:
             self._act(SetWeight(service, name, 0))
             weight = 0
-        if found.state is not state:
+        if found.state is not state or may_be_in:
             # No check ran in maintenance, and a roll has restarted the application meanwhile.
             is_back = service in self._context.cookies and (found.state, state) == (AdminState.MAINT, AdminState.READY)
             needs_check = is_back and (service, name) not in self._context.returning

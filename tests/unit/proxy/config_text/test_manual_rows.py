@@ -34,8 +34,9 @@ def test_only_an_operators_state_is_kept(admin_bits, agent_bits, kept):
     assert [row.admin_bits for row in manual_rows(shown(admin_bits, agent_bits), ())] == kept
 
 
-def test_member_has_no_row():
+def test_member_has_a_row_only_to_keep_its_agent_check_off():
     assert list(manual_rows(shown(1), {KEY})) == []
+    assert [(row.admin_bits, row.agent_bits) for row in manual_rows(shown(5, 2), {KEY})] == [(0, 2)]
 
 
 @pytest.mark.parametrize(

@@ -3,14 +3,28 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from ipaddress import IPv4Address
 
 import pytest
 from structlog.testing import capture_logs
 
 from rosterd.daemon.stored_notes import FILE, StoredNotes
-from rosterd.model import AdminState, Running, RunningServer, Server
+from rosterd.model import (
+    AdminState,
+    AgentCheck,
+    Backend,
+    Desired,
+    DisableAgent,
+    Running,
+    RunningServer,
+    Runtime,
+    Server,
+    SetState,
+    SetWeight,
+)
 from rosterd.reconcile.manual_notes import MAX_AWAY, ManualNote, ManualNotes
+from rosterd.reconcile.planning.diff import PlanningContext, compare
 from testbed.members import record, table_of
 from tests.support.loop import SETTINGS, loop_beside_haproxy
 
@@ -104,6 +118,18 @@ async def test_only_stable_addresses_keep_a_state_while_the_member_is_away(tmp_p
         await loop.turns(6)
         server = loop.reconciler.haproxy.running.backends["nodes"]["web-2"]
         assert (server.state, server.weight) == (DRAIN if is_stable else READY, 100)
+
+
+@pytest.mark.parametrize("state", [DRAIN, MAINT])
+def test_agent_check_of_a_new_worker_is_disabled_during_a_manual_state(state):
+    """It would end the state. The line of a drained server has weight 0, which is no reason to reload."""
+    line = replace(SERVED["nodes"]["web1"], state=state)
+    weight, shown = (100, MAINT) if state is MAINT else (0, READY)
+    found = RunningServer("web1", 1, ADDRESS, 80, weight, shown, up=True, checked=True)
+    found = replace(found, agent=AgentCheck.ON, initial_weight=weight)
+    running = Running("2.6", 1, "digest", {"nodes": {"web1": found}}, {})
+    plan = compare(Desired("digest", (Backend("nodes", (line,)),), ""), running, PlanningContext())
+    assert plan == Runtime((DisableAgent(*WEB), SetWeight(*WEB, 0), SetState(*WEB, state), SetWeight(*WEB, 100)), ())
 
 
 async def test_last_change_is_stored_when_the_daemon_stops(tmp_path):
