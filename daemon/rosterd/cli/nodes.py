@@ -33,8 +33,8 @@ from rosterd.errors import (
     NodeIsLast,
     NodeUnknown,
     NodeUnmoved,
+    RosterdError,
     SerfError,
-    SettingsError,
 )
 from rosterd.model import AdminState
 from rosterd.serf.node_names import Node, nodes_of, spelled_out
@@ -171,7 +171,7 @@ async def _set_state(
 
 def _name_manual_states(settings_file: Path | None, nodes: Sequence[Node]) -> None:
     """Show which of these nodes a manual state keeps out of the balancer on this machine, if there is one."""
-    with contextlib.suppress(DaemonUnreachable, SettingsError):
+    with contextlib.suppress(RosterdError):  # the command itself has succeeded
         services = ask_status(settings_file, state="unhealthy")["services"]
         manual = [(each["name"], row) for each in services for row in each["servers"] if row.get("manual_state")]
         for node in nodes:
