@@ -6,6 +6,9 @@ import pytest
 from click.testing import CliRunner
 
 from rosterd.cli import app
+from rosterd.config.review.repeated_writes import GUARD
+from testbed.haproxy_process import BINARY, version_under_test
+from testbed.loopback import free_address
 from tests.support.rendering import extending
 
 FILE = """\
@@ -17,7 +20,7 @@ defaults
     timeout client 5s
     timeout server 5s
 frontend www
-    bind 127.0.0.1:8080
+    bind ADDRESS:8080
     FRONTEND
     default_backend web
 backend web
@@ -26,27 +29,43 @@ backend web
     {{ server.line }} check OPTIONS
 {% endfor %}
 """
-OLD = "server old1 192.0.2.51:80 check"
+OLD = "server old1 192.0.2.51:3000 check"
+BY_SOURCE = "balance source\nhash-type consistent"
+STATS = "listen stats\nbind ADDRESS:8404\nstats enable\n"
+CUTTING = "cookie {{ server.node }} on-marked-down shutdown-sessions"
 
 
 @pytest.fixture
-def warnings(tmp_path):
-    def check(template=FILE, keys="", code=0, **places):
+def check(tmp_path):
+    """Other tests may listen on the same ports, so the file has an address of its own."""
+
+    def run(template=FILE, keys="", options=(), **places):
+        address = free_address()
+        template = template.replace("ADDRESS", address)
         for place in "GLOBAL", "FRONTEND", "BACKEND", "OPTIONS":
             template = template.replace(place, places.get(place, ""))
         file, settings = tmp_path / "t.j2", tmp_path / "rosterd.toml"
         file.write_text(template)
         settings.write_text(
             '[policy]\nnetworks = ["192.0.2.0/24"]\n[admin]\nlisten = "127.0.0.1:1"\n'
-            f'[proxy]\ntemplate_file = "{file}"\n'
+            f'[proxy]\nbinary = "{BINARY}"\ntemplate_file = "{file}"\n'
+            f'http_bind = "{address}:8000"\nstats_bind = "{address}:1936"\n'
             f'master_socket = "{tmp_path}/master.sock"\n[[services]]\nname = "web"\n{keys}\n'
         )
-        result = CliRunner().invoke(app, ["check", "--settings", str(settings)])
+        return CliRunner().invoke(app, ["check", *options, "--settings", str(settings)])
+
+    return run
+
+
+@pytest.fixture
+def warnings(check, tmp_path):
+    def of_template(code=0, **case):
+        result = check(**case)
         assert result.exit_code == code, result.output
-        start = f"rosterd: warning: {file}"
+        start = f"rosterd: warning: {tmp_path / 't.j2'}"
         return [line.removeprefix(start) for line in result.stderr.splitlines() if line.startswith(start)]
 
-    return check
+    return of_template
 
 
 @pytest.mark.parametrize(
@@ -54,13 +73,21 @@ def warnings(tmp_path):
     [
         {},
         {"GLOBAL": "zero-warning"},
-        {"GLOBAL": "daemon\nhard-stop-after 30s", "BACKEND": "balance source\nhash-type consistent"},
+        {"GLOBAL": "daemon\nhard-stop-after 30s", "BACKEND": "balance leastconn"},
+        {"BACKEND": f"{OLD} id 1\nserver old2 192.0.2.52:3000 check id 4", "keys": "weight = 1"},
+        {"template": FILE.replace("mode http", "mode http\nretry-on 503").replace("BACKEND", GUARD) + STATS},
+        {"BACKEND": f"default-server weight 100 send-proxy\n{OLD}\nserver sorry 192.0.2.52:80 backup no-send-proxy"},
+        {"BACKEND": f"{OLD} ssl verify none sni str(a)", "OPTIONS": "ssl verify none sni str(b)", "keys": "weight = 1"},
+        {"BACKEND": f"{OLD} send-proxy\nserver old2 192.0.2.52:3001", "keys": "weight = 1"},
+        {"BACKEND": "server old1 192.0.2.51 check port 80", "OPTIONS": "port 80", "keys": "weight = 1\nport = 8080"},
         {"BACKEND": OLD, "keys": "weight = 1"},
+        {"template": FILE + "backend old\nserver a localhost:80\nserver b unix@/run/b\nserver c ipv6@fe::a:80\n"},
+        {"template": FILE + "backend old\ndefault-server init-addr none\nserver-template a 2 a.invalid:80\n"},
         {"BACKEND": f"default-server weight 100\n{OLD}\nserver sorry 192.0.2.52:80 weight 1 backup"},
         {
             "FRONTEND": '{% include "rosterd:json-log" %}',
             "keys": "[[services]]\nname = 'db'\nmode = 'tcp'",
-            "template": FILE + 'listen db\nbind 127.0.0.1:5432\nmode tcp\n{% include "rosterd:json-tcp-log" %}\n'
+            "template": FILE + 'listen db\nbind ADDRESS:5432\nmode tcp\n{% include "rosterd:json-tcp-log" %}\n'
             "{% for server in services.db.servers %}\n{{ server.line }}\n{% endfor %}\n",
         },
         {
@@ -84,7 +111,15 @@ def test_file_that_is_right_gets_no_warning(warnings, case):
         ({"GLOBAL": "log /nowhere/log local0"}, [":2:", "proxy.syslog_socket"]),
         ({"FRONTEND": '{% include "rosterd:json-log" %}\noption httplog'}, ["option httplog"]),
         ({"BACKEND": f"{OLD}\nuse-server old1 if METH_POST"}, [":14:", "use-server old1"]),
-        ({"BACKEND": OLD, "template": FILE.replace(" check ", " ")}, ["no health check"]),
+        ({"BACKEND": OLD, "template": FILE.replace(" check ", " ")}, ["differs", "lacks `check`"]),
+        ({"BACKEND": f"{OLD} ssl verify none send-proxy-v2"}, [":12:", "lacks `ssl`, `send-proxy-v2`"]),
+        ({"BACKEND": f"{OLD} port 9200", "OPTIONS": "port 9201"}, ["lacks `port 9200`"]),
+        ({"BACKEND": OLD, "OPTIONS": "send-proxy"}, ["has `send-proxy`"]),
+        ({"BACKEND": f"default-server proto h2 send-proxy\n{OLD} no-send-proxy"}, ["has `send-proxy`,", "none"]),
+        ({"BACKEND": "server old1 192.0.2.51"}, ["client's connection", "port 3000"]),
+        ({"BACKEND": "server old1 192.0.2.51:+1", "keys": "port = 8080"}, ["client's connection"]),
+        ({"BACKEND": OLD, "keys": "port = 80"}, ["`port = 3000`"]),
+        ({"BACKEND": "cookie S insert", "OPTIONS": CUTTING, "keys": 'sticky = "cookie"'}, ["drain cuts"]),
         (
             {"BACKEND": f"{OLD}\nserver old2 192.0.2.52:80 backup", "template": FILE.replace("http", "tcp")},
             ["beside old1"],
@@ -112,9 +147,29 @@ def test_sticky_is_not_ignored_by_a_file_with_its_own_cookie(warnings):
     assert [line for line in found if "reload" not in line] == []
 
 
+def test_sessions_may_be_shut_down_without_sticky(warnings):
+    assert [line for line in warnings(BACKEND="cookie S insert", OPTIONS=CUTTING) if "reload" not in line] == []
+
+
+def test_advice_for_a_hash_fits_the_version_and_ends_the_warning(warnings):
+    (found,) = warnings(BACKEND=BY_SOURCE)
+    advised = found.split("`")[1]
+    if version_under_test() >= (3, 0):
+        assert "hash-key" in advised
+        assert warnings(BACKEND=f"{BY_SOURCE}\n{advised}") == []
+    else:
+        assert warnings(BACKEND=BY_SOURCE, keys=advised) == []
+
+
+def test_shipped_sticky_source_is_advised_only_where_it_moves_clients(warnings):
+    found = warnings(template=extending(), keys='sticky = "source"')
+    assert ["hash-key" in line for line in found] == [True] * (version_under_test() in ((3, 0), (3, 1)))
+
+
 def test_each_cause_of_reloads_is_named_with_what_they_cut(warnings):
     found = warnings(GLOBAL="hard-stop-after 30s", BACKEND="balance source", OPTIONS="tcp-ut 5s non-stick")
-    for line, word in zip(found, ["hash-type consistent", "tcp-ut", "non-stick", "hard-stop-after 30s"], strict=True):
+    reloads = [line for line in found if "reload" in line]
+    for line, word in zip(reloads, ["hash-type consistent", "tcp-ut", "non-stick", "hard-stop-after 30s"], strict=True):
         assert word in line
 
 
@@ -129,6 +184,25 @@ def test_each_line_that_prevents_a_start_is_named_also_beside_an_error(warnings,
     )
     found = warnings(GLOBAL="\n".join(lines), FRONTEND="bind 192.0.2.77:8080", OPTIONS=options, code=code)
     assert [int(line.split(":")[1]) for line in found] == [2, 3, 4, 5, 6, 14]
+
+
+@pytest.mark.parametrize(
+    ("case", "can_start"),
+    [
+        ({"BACKEND": OLD}, True),
+        ({"GLOBAL": "uid 20000"}, False),
+        ({"template": extending(), "keys": "mode = 'tcp'\nbind = '192.0.2.77:5432'"}, False),
+    ],
+)
+def test_strict_fails_only_if_haproxy_could_not_start(check, case, can_start):
+    result = check(options=["--strict"], **case)
+    assert (result.exit_code, "are valid" in result.stdout) == (0 if can_start else 6, can_start), result.output
+
+
+def test_file_that_cannot_start_is_not_called_valid(check):
+    result = check(GLOBAL="uid 20000")
+    assert (result.exit_code, "are valid" in result.output) == (0, False)
+    assert "will not start" in result.output.splitlines()[-1]
 
 
 @pytest.mark.parametrize("mode", ["http", "tcp"])
