@@ -15,6 +15,7 @@ from rosterd.model.fingerprint import Generation
 from rosterd.model.member import BlockedUdp, HostProblem, MissingNode
 from rosterd.policy import NO_DECISION, Decision, PolicyInput
 from rosterd.reconcile.health import CheckDetails, Health
+from rosterd.reconcile.manual_notes import ManualNote
 from rosterd.reconcile.planning.planner import Planned
 from rosterd.reconcile.state import LastReload
 from rosterd.releases.canary import Rollback
@@ -106,6 +107,8 @@ class Report:
     unused_tags: UnusedTags = field(default_factory=dict)
     host_problems: tuple[HostProblem, ...] = ()
     missing_nodes: tuple[MissingNode, ...] = ()
+    manual_notes: Mapping[ServerKey, ManualNote] = field(default_factory=dict)
+    """The manual states of members that have no server at present."""
     full_disks: tuple[str, ...] = ()
     """The balancer's folders that are on a full disk."""
     settings_digest: str = ""

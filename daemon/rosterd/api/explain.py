@@ -17,6 +17,8 @@ from urllib.parse import quote, urlsplit
 from rosterd.api import schema, server_remedies
 from rosterd.api.acme import acme_stages, is_redirected
 from rosterd.api.explain_rules import maintenance, missing_auth_server, redirect_of, verdicts
+from rosterd.api.manual_notes import notes_answer
+from rosterd.api.problems.manual_notes import note_remedy, note_text
 from rosterd.errors import SettingsError
 from rosterd.hold_reasons import REASONS
 from rosterd.members.flap_damping import DampedMembers
@@ -372,6 +374,8 @@ def explanation(report: Report, name: str, what_if: str = "", client: Address | 
     gets_traffic = entry is not None and entry.name in (_would_serve(report) if what_if else serving_in(report))
     if entry is None and (of_static := list(_static_stages(report, name))):
         stages, gets_traffic = of_static, any(stage.holds for stage in of_static)
+    notes = notes_answer(report, entry.name if entry else name)
+    stages += (_fails("state", note_text(row), remedy=note_remedy(row), service=row["service"]) for row in notes)
     return {
         "node": name,
         "what_if": what_if,

@@ -40,16 +40,22 @@ def refusals(outcomes: Iterable[NodeResult], state: AdminState) -> list[str]:
 
 
 def last_servers(
-    status: schema.Status, members: schema.Members, names: Collection[str], *, is_drain: bool = False
+    status: schema.Status,
+    members: schema.Members,
+    names: Collection[str],
+    *,
+    is_drain: bool = False,
+    is_local: bool = False,
 ) -> list[str]:
     """Return a line for each service that has no other good server than those of the nodes with these names.
 
     `status` and `members` are the daemon's answers; a node has two names, its Serf name and its tag `node`. A name with
     services, as in `web1/shop`, concerns these alone. Static servers count only for a drain.
     """
+    then = "" if is_local else ". After a drain, it then serves until another one answers"
     return [
         f"{service['name']}: no server would be left but {', '.join(sorted(taken))}, so nothing was changed: start "
-        "another one, or repeat the command with --force. After a drain, it then serves until another one answers"
+        f"another one, or repeat the command with --force{then}"
         for service, taken, left, beside in _without(status, _chosen(status, members, names))
         if not left + beside and not (is_drain and _has_static_successor(service, taken))
     ]

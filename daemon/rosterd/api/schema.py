@@ -272,6 +272,21 @@ class HostProblem(TypedDict):
     """The cause and the remedy."""
 
 
+class ManualNote(TypedDict):
+    """The manual state of a member that has no server at present. It applies again when the member returns."""
+
+    service: str
+    """Name of the service."""
+    server: str
+    """Name of the server, which is the member's Serf name."""
+    node: str
+    """Display name: the tag `node`, or else the Serf name."""
+    address: str
+    """Address at which the member has to return."""
+    state: Literal["drain", "maint"]
+    """State that an operator has set."""
+
+
 class MissingNode(TypedDict):
     """A machine that failed without leaving, and is neither back nor replaced."""
 
@@ -895,6 +910,8 @@ class Service(Traffic):
     """Number of discovered servers, by state."""
     maintenance: bool
     """Whether all its requests get the maintenance page, by `services.maintenance` or `rosterd maint --service`."""
+    sticky: str | None
+    """How clients keep their server, `services.sticky`. Null like `routing`."""
     missing_auth_server: str | None
     """The name in `forward_auth.service` while no service has it, so that requests get 503; otherwise null."""
     degraded: Degraded | None
@@ -1051,6 +1068,8 @@ class Facts(TypedDict):
     """What is wrong on the Docker hosts; at most 100."""
     missing_nodes: list[MissingNode]
     """Machines that have been missing for between a minute and a week, or that refuse to join; at most 64."""
+    manual_notes: list[ManualNote]
+    """Manual states of members that are away; at most 100."""
     crashing: list[Crashing]
     """The sites, workers and databases on Docker hosts that keep crashing; at most 100."""
     full_disks: list[str]

@@ -24,6 +24,7 @@ from rosterd.api.exclusions import (
     unmatched_answer,
     unused_tags_answer,
 )
+from rosterd.api.manual_notes import notes_answer
 from rosterd.api.overview import ALL, EVERYTHING, SUSPECT, Cut, Overview, Selection, cut
 from rosterd.api.schema import Ejected, Proxy, Zone
 from rosterd.api.urls import urls_of
@@ -267,6 +268,7 @@ def _service(
         "check_interval_factor": factor,
         "states": states,
         "maintenance": bool(settings and settings.maintenance) or service in report.in_maintenance,
+        "sticky": settings.sticky if settings else None,
         "missing_auth_server": _missing_auth_server(settings, known),
         "degraded": _degraded(known.degraded.get(service), settings) if settings and serving else None,
         "zone": _zone(weights),
@@ -526,6 +528,7 @@ def status_frame(
         "declaration_errors": declaration_errors_answer(report),
         "host_problems": host_problems_answer(report),
         "missing_nodes": [_missing_node(each) for each in report.missing_nodes],
+        "manual_notes": notes_answer(report),
         "crashing": crashing_answer(report),
         "full_disks": list(report.full_disks),
         "deploys": [_deploy(each) for each in report.deploys],

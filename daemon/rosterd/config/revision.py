@@ -32,6 +32,7 @@ from rosterd.policy.check_interval import paced
 from rosterd.proxy.config_text.host_map import with_hosts
 from rosterd.proxy.config_text.lines import section_texts
 from rosterd.proxy.config_text.node_comments import node_comments
+from rosterd.proxy.config_text.own_servers import OwnServer, own_servers_in, with_own_servers
 from rosterd.proxy.config_text.parser import ConfigParser, ParsedSection, frame_digest, with_factors
 from rosterd.proxy.config_text.start_requirements import read_needs
 from rosterd.services.blocks import DeclaredService
@@ -82,6 +83,8 @@ class ConfigRevision:
     """A sentence for each rule of `template_rules` that the template breaks."""
     section_names: frozenset[str] = field(compare=False)
     """The names of the sections that the template writes, which no declared service can have."""
+    own_servers: tuple[OwnServer, ...] = field(compare=False, repr=False)
+    """The servers that the template writes without any member, in all sections."""
     may_name_balancers: bool = field(compare=False)
     rulebook: Rulebook = field(compare=False, repr=False)
     """The rules that members can add to their services."""
@@ -136,6 +139,7 @@ class ConfigRevision:
             binds=frozenset((*settings.binds(), *_own_binds(template, trial.empty))),
             broken_rules=broken,
             section_names=frozenset(each.head.name for each in empty) - {""},
+            own_servers=own_servers_in(trial.empty),
             may_name_balancers=template.may_name_balancers,
             rulebook=Rulebook(settings.rules, enforces_declared_allow(template, trial.empty)),
             findings=_Findings(
@@ -241,10 +245,10 @@ class ConfigRevision:
         return Desired(structure, backends, config, replace(contents, structure=structure))
 
     def with_comments(self, config: str, backends: Iterable[Backend]) -> str:
-        """Return the configuration with the entries of the map and the factors of the check intervals."""
+        """Return the configuration with the map's entries, its own servers, and the factors of check intervals."""
         path = str(self.without_servers.proxy.hosts_file)
         config = with_hosts(config, path, self.services, self.table.fences, self.in_maintenance, self.steering.entries)
-        return with_factors(config, backends)
+        return with_factors(with_own_servers(config, self.own_servers), backends)
 
     def node_comments(self, backends: Iterable[Backend]) -> str:
         """Return the last lines of the configuration, which keep `server.node` for a template that uses it."""

@@ -25,7 +25,7 @@ from rosterd.settings.hosts import HostsSettings
 from rosterd.settings.notify import NotifySettings
 from rosterd.settings.overrides import Overrides, present_overrides
 from rosterd.settings.schema import Settings
-from rosterd.settings.sections import AdminSettings, PolicySettings, SerfSettings
+from rosterd.settings.sections import AdminSettings, PolicySettings, ProxySettings, SerfSettings
 from rosterd.settings.wording import reason_of
 from rosterd.system.files import MAX_SETTINGS_BYTES, not_utf8, parse_json, parse_toml, read_text
 from rosterd.values import STORED
@@ -358,6 +358,11 @@ def load_admin(path: Path | None) -> AdminSettings:
 def load_serf(path: Path | None) -> SerfSettings:
     """Read the section `serf` in the same way, so that a rejected edit keeps nobody from draining a node."""
     return _load_section(path, "serf", SerfSettings)
+
+
+def load_proxy(path: Path | None) -> ProxySettings:
+    """Read the section `proxy` in the same way."""
+    return _load_section(path, "proxy", ProxySettings)
 
 
 def load_hosts(path: Path | None) -> HostsSettings:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, cast
 from rosterd.api import wording
 from rosterd.api.problems import balancer, certificates, hosts, kinds, servers, services
 from rosterd.api.problems.kinds import Kind, Problem, Severity
+from rosterd.api.problems.manual_notes import of_manual_notes
 from rosterd.api.wording import states_in
 
 if TYPE_CHECKING:
@@ -22,6 +23,7 @@ _DETECTORS: Final = (
     *(services.of_services, services.of_logins, services.of_responses, services.of_releases),
     *(servers.of_servers, servers.of_displaced, servers.of_tags, servers.of_exclusions, servers.of_members),
     hosts.of_missing_nodes,
+    of_manual_notes,
 )
 """In the order in which their problems are listed."""
 

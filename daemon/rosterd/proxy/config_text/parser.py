@@ -39,6 +39,7 @@ from rosterd.proxy.config_text.lines import (
     ConfigLine,
     ConfigSection,
     SectionText,
+    section_of,
     section_texts,
     template_numbers,
 )
@@ -380,7 +381,7 @@ def _used_defaults(sections: Iterable[ConfigSection]) -> Iterator[str]:
 
 
 def section_names(contents: ParsedConfig) -> frozenset[str]:
-    return frozenset(each.split()[1] for each in set(map(itemgetter(0), contents.frame)) if " " in each)
+    return frozenset(section_of(each).name for each in set(map(itemgetter(0), contents.frame))) - {""}
 
 
 def frame_digest(contents: ParsedConfig) -> str:

@@ -33,6 +33,7 @@ from rosterd.model import (
     SetWeight,
 )
 from rosterd.model.running import WAIT_SERVER, WAIT_SERVER_ID
+from rosterd.proxy.config_text.lines import without_sections
 from rosterd.proxy.config_text.parser import section_names
 from rosterd.proxy.runtime_api.actions import is_word
 from rosterd.proxy.runtime_api.master import BACKENDS_SINCE, version_of
@@ -96,7 +97,10 @@ def leaving_services(desired: Desired, running: Running, text: RunningConfig) ->
         return frozenset()
     there = text.contents.backends.names if text.contents else {}
     gone = set(filterfalse(desired.lines.__contains__, chain(running.backends, there)))
-    return frozenset(gone - section_names(contents)) if gone else frozenset()
+    if not gone:
+        return frozenset()
+    sections = section_names(contents)
+    return without_sections(gone, sections) | (gone.intersection(there) - sections)
 
 
 def with_leaving(desired: Desired, gone: frozenset[str]) -> Desired:
