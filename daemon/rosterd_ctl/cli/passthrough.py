@@ -67,7 +67,7 @@ def _on_balancer(name: str, arguments: Sequence[str], save: Path | None = None) 
         if call := maintenance.parse_call(name, arguments):
             with current_session(needs=needs.MAINTENANCE) as session:
                 sys.exit(maintenance.switch(session, call))
-    with current_session() as session:
+    with current_session(needs=needs.for_balancer_command(name, arguments)) as session:
         from rosterd_ctl.commands.passthrough.balancer import run_on_balancer
 
         sys.exit(run_on_balancer(session, name, arguments, save))

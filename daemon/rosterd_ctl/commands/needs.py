@@ -232,9 +232,9 @@ RUN_ON_EACH_BALANCER: Final = ("reload", "notify")
 _ARCHIVED: Final = "a balancer's key, certificates and sites, for all projects, and on no project's data"
 
 
-def for_balancer_command(name: str) -> Needs:
+def for_balancer_command(name: str, arguments: Collection[str] = ()) -> Needs:
     """Return the declaration of a command that a balancer carries out. With --on, it asks no other balancer."""
-    if name in _REACH_ALL_BALANCERS:
+    if name in _REACH_ALL_BALANCERS and "--local" not in arguments:
         acts_on, follows = "the whole cluster, for all projects and on all balancers", [Option.ENV_FILE]
     elif name in RUN_ON_EACH_BALANCER:
         acts_on, follows = "whole balancers, with all their projects", [Option.ENV_FILE, Option.ON]

@@ -89,3 +89,8 @@ def test_site_that_another_project_serves_too_is_refused(world, maint):
 def test_service_is_found_among_the_arguments(words, call):
     command, *arguments = words.split()
     assert parse_call(command, arguments) == call
+
+
+@pytest.mark.parametrize(("arguments", "follows_on"), [(["web1"], False), (["--local", "web1"], True)])
+def test_host_limits_a_drain_only_if_that_is_local(arguments, follows_on):
+    assert (needs.Option.ON in needs.for_balancer_command("drain", arguments).follows) == follows_on
