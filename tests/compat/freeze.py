@@ -24,7 +24,7 @@ from tests.e2e.laptop import Checkout, Laptop
 from tests.e2e.readme import until_served, usual_images
 from tests.e2e.released import images_of, rosterctl_of
 
-# The modules in these programs are those of 0.7.0.
+# The modules in these programs are those of 0.8.0.
 READ_PROJECT = """
 import json, pathlib, sys
 from rosterd_ctl.project.checkout import Checkout, Selection

@@ -112,3 +112,12 @@ def frozen_engine(file, socket):
             yield f"unix://{socket}"
         finally:
             server.shutdown()
+
+
+def lost_in(now, before, path=""):
+    """Return the paths of the values that a JSON document no longer has. It may have further fields."""
+    if isinstance(before, dict) and isinstance(now, dict):
+        return [lost for key in before for lost in lost_in(now.get(key, ...), before[key], f"{path}.{key}")]
+    if isinstance(before, list) and isinstance(now, list):
+        return lost_in(dict(enumerate(now)), dict(enumerate(before)), path)
+    return [] if now == before else [path]

@@ -24,10 +24,11 @@ from testbed.web_server import WebServer
 TREE = Path(__file__).resolve().parents[2]
 INTERFACES = Path(__file__).with_name("interfaces")
 FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = "0660f2d", "ed62265e", "3ddf5945", "d485f113", "d85450d5", "ffc7c621"
-SEVENTH, EIGHTH = "6f6d7b23", "355c8bc4"
-LAST = EIGHTH
+SEVENTH, EIGHTH, NINTH = "6f6d7b23", "355c8bc4", "93adad50"
+LAST = NINTH
 COMMITS = sorted(file.stem for file in INTERFACES.glob("*.txt"))
-"""To add a release, record its interface (interface.py), its exit codes (everyday.py) and a project (freeze.py)."""
+"""To add a release, record its interface (interface.py), its exit codes (everyday.py), a project (freeze.py) and the
+files of a balancer (freeze_balancer.py)."""
 
 
 def sparing(commits):

@@ -26,8 +26,8 @@ from rosterd_ctl.state.history import Outcome
 from rosterd_ctl.state.history_format import parse_history, text_of
 from rosterd_ctl.state.survey import survey
 from rosterd_node.hosts.config import read_stored
-from tests.compat.frozen_engine import CHECKOUT, FROZEN, Record, content_of, frozen_engine
-from tests.compat.releases import EIGHTH, PRESENT, SEVENTH, SIXTH, sparing
+from tests.compat.frozen_engine import CHECKOUT, FROZEN, Record, content_of, frozen_engine, lost_in
+from tests.compat.releases import EIGHTH, NINTH, PRESENT, SEVENTH, SIXTH, sparing
 
 HOSTS = {"ssh://web1": "web1", "ssh://web2": "web2"}
 WIKI = "/var/lib/rosterctl/projects/wiki"
@@ -35,6 +35,7 @@ HISTORY_IMPORTS = {
     SIXTH: "from rosterd_ctl.history import history_in, text_of",
     SEVENTH: "from rosterd_ctl.release.stored import history_in, text_of",
     EIGHTH: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
+    NINTH: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
 }
 
 REWRITE_AS_RELEASED = """
@@ -45,10 +46,10 @@ for file in map(pathlib.Path, sys.argv[1:]):
 """
 
 
-with_the_wiki = pytest.mark.parametrize("record", [SEVENTH, EIGHTH], indirect=True)
+with_the_wiki = pytest.mark.parametrize("record", [SEVENTH, EIGHTH, NINTH], indirect=True)
 
 
-@pytest.fixture(scope="module", params=[SIXTH, SEVENTH, EIGHTH])
+@pytest.fixture(scope="module", params=[SIXTH, SEVENTH, EIGHTH, NINTH])
 def record(request):
     return FROZEN / request.param
 
@@ -198,7 +199,7 @@ def test_printed_history_keeps_its_fields(tmp_path, record, engines):
         ("leave --on {web1} --on {web2}", 2),
     ],
 )
-@pytest.mark.parametrize("record", sparing([SIXTH, SEVENTH, EIGHTH]), indirect=True)
+@pytest.mark.parametrize("record", sparing([SIXTH, SEVENTH, EIGHTH, NINTH]), indirect=True)
 def test_exit_codes_stay(tmp_path, installed, record, engines, arguments, exit_code):
     """tests/e2e/test_upgrade.py has the commands that change something."""
     for release in (installed(record.name), PRESENT):
@@ -211,15 +212,6 @@ def test_exit_codes_stay(tmp_path, installed, record, engines, arguments, exit_c
 
 def wiki_file(record, name):
     return content_of(Record(record / "web1.jsonl").files[f"{WIKI}/{name}"])
-
-
-def lost_in(now, before, path=""):
-    """Return the paths of the values that a JSON document no longer has. It may have further fields."""
-    if isinstance(before, dict) and isinstance(now, dict):
-        return [lost for key in before for lost in lost_in(now.get(key, ...), before[key], f"{path}.{key}")]
-    if isinstance(before, list) and isinstance(now, list):
-        return lost_in(dict(enumerate(now)), dict(enumerate(before)), path)
-    return [] if now == before else [path]
 
 
 @with_the_wiki

@@ -14,12 +14,28 @@ from rosterd.proxy.referenced_files.versions import read_version
 from rosterd.serf.missing_search import MissingSearch
 from rosterd_node.hosts import config, twins
 from tests.compat.frozen_engine import FROZEN
-from tests.compat.releases import EIGHTH
+from tests.compat.releases import EIGHTH, NINTH
+
+ADMISSIONS = {
+    EIGHTH: {
+        "web1": twins.Admission(number=1798729991, address="10.213.112.11"),
+        "web2": twins.Admission(number=1798729997, address="10.213.112.12"),
+    },
+    NINTH: {
+        "web1": twins.Admission(number=1798767583, address="10.213.81.11"),
+        "web2": twins.Admission(number=1798767591, address="10.213.81.12"),
+    },
+}
+
+
+@pytest.fixture(params=[EIGHTH, NINTH])
+def commit(request):
+    return request.param
 
 
 @pytest.fixture
-def state(tmp_path):
-    return shutil.copytree(FROZEN / EIGHTH, tmp_path / "state")
+def state(tmp_path, commit):
+    return shutil.copytree(FROZEN / commit, tmp_path / "state")
 
 
 def test_missing_node_can_be_given_up_and_keeps_its_other_fields(state):
@@ -39,12 +55,9 @@ def test_missing_node_can_be_given_up_and_keeps_its_other_fields(state):
     assert after.items() >= (before | {"is_given_up": True}).items()
 
 
-def test_admissions_open_whole(state):
+def test_admissions_open_whole(state, commit):
     admissions = twins.parse_admissions(config.read_stored(state / config.ADMISSIONS.name)["hosts"])
-    assert admissions == {
-        "web1": twins.Admission(number=1798729991, address="10.213.112.11"),
-        "web2": twins.Admission(number=1798729997, address="10.213.112.12"),
-    }
+    assert admissions == ADMISSIONS[commit]
 
 
 def test_loaded_files_keep_their_digests_and_their_last_good_copies(state):

@@ -19,13 +19,13 @@ from testbed.containers.hosts import attempt, run
 from testbed.containers.lab import needs_lab
 from testbed.polling import until
 from tests.compat.frozen_engine import FROZEN, Record, content_of
-from tests.compat.releases import EIGHTH, SEVENTH
+from tests.compat.releases import EIGHTH, NINTH, SEVENTH
 
 pytestmark = [needs_lab, pytest.mark.usefixtures("images")]
 
 IMAGE = "rosterd-registrar"
-START = json.loads((FROZEN / SEVENTH / "lock.json").read_bytes())
-"""The lock's command and greeting. In their place, the record of 0.7.0 has those of `rosterctl snapshots`."""
+STARTS = {SEVENTH: SEVENTH, EIGHTH: SEVENTH, NINTH: NINTH}
+"""The record with each release's command and greeting. That of 0.7.0 has those of `rosterctl snapshots` instead."""
 FOLDER, VOLUME = "/var/lib/rosterctl/projects/wiki", "wiki_data"
 
 
@@ -34,6 +34,7 @@ class Wiki:
 
     def __init__(self, parent: Path, commit: str) -> None:
         self.recorded = json.loads((FROZEN / commit / "lock.json").read_bytes())
+        self.start = json.loads((FROZEN / STARTS[commit] / "lock.json").read_bytes())
         self.name = f"rosterd-test-{uuid4().hex[:8]}"
         self.folder, self.volume, self.lock = parent / self.name, f"{self.name}_data", f"{self.name}-lock"
         for path, file in Record(FROZEN / commit / "web1.jsonl").files.items():
@@ -49,7 +50,7 @@ class Wiki:
         return json.loads(self.renamed(self.recorded["exchanges"][kind]["sent"]))
 
     def lock_command(self) -> list[str]:
-        arguments = [self.renamed(argument) for argument in START["command"]]
+        arguments = [self.renamed(argument) for argument in self.start["command"]]
         arguments[0] = f"--name={self.lock}"
         arguments[arguments.index("-m") - 1] = IMAGE
         return ["docker", "run", "--interactive", *arguments]
@@ -93,7 +94,7 @@ class Lock:
         return lines
 
 
-@pytest.fixture(params=[SEVENTH, EIGHTH])
+@pytest.fixture(params=[SEVENTH, EIGHTH, NINTH])
 def wiki(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Wiki]:
     project = Wiki(tmp_path, request.param)
     yield project
@@ -120,7 +121,7 @@ def test_lock_greets_and_stores_the_history_and_the_ledger(wiki: Wiki) -> None:
     for digest in ("kept", "outdated"):
         (shipped / digest).mkdir(parents=True)
     with locked(wiki) as lock:
-        assert lock.greeting[0] == START["greeting"][0] == "this guard keeps a ledger\n"
+        assert lock.greeting[0] == wiki.start["greeting"][0] == "this guard keeps a ledger\n"
         lock.send(wiki.message("sign of life"))
         lock.send(records)
         assert {name: (wiki.folder / f"{name}.json").read_text() for name in records} == records
