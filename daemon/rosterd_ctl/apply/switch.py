@@ -67,7 +67,7 @@ class SiteSwitch(threading.Thread):
         self, context: ApplyContext, service: str, site: Switchable | None = None, *, is_in_place: bool = False
     ) -> None:
         super().__init__(name=service, daemon=True)
-        self._context = context
+        self._apply_context = context  # from Python 3.14 on, a thread has a `_context` of its own
         self._site = site
         stops_first = site is not None and site.stops_first
         self._request = Request(
@@ -143,7 +143,7 @@ class SiteSwitch(threading.Thread):
         self._wakeups.put(None)
 
     def run(self) -> None:
-        with self._context.deploys.site() as number, self._forwarding_decision(number):
+        with self._apply_context.deploys.site() as number, self._forwarding_decision(number):
             try:
                 while not self.has_ended:
                     self._exchange(number)
@@ -153,7 +153,9 @@ class SiteSwitch(threading.Thread):
 
     def _exchange(self, number: int) -> None:
         """Send one report, and execute the commands of its answer. `number` is the site's on the connection."""
-        answer = self._context.deploys.request(lambda: self._report(number), self._relay, self._context.judging.wait_s)
+        answer = self._apply_context.deploys.request(
+            lambda: self._report(number), self._relay, self._apply_context.judging.wait_s
+        )
         self._state = answer.state
         self._may_probe = answer.may_probe
         self.aftermath = answer.aftermath
@@ -172,7 +174,7 @@ class SiteSwitch(threading.Thread):
         self.exit_code = answer.exit_code
 
     def _leave_unjudged(self) -> None:
-        balancer, upgrade = self._context.balancer.name, rosterctl("setup")
+        balancer, upgrade = self._apply_context.balancer.name, rosterctl("setup")
         self._print(f"warning: not judged, since the balancer on {balancer} is older than 0.7.0: {upgrade} upgrades it")
         self._is_misunderstood = True
         self.decide(Decision.CANCELLED)
@@ -202,7 +204,7 @@ class SiteSwitch(threading.Thread):
             self._wakeups.get()
             self._has_news.set()
             if self._decision is Decision.CANCELLED:
-                self._context.deploys.send(Cancel(number, self._state))
+                self._apply_context.deploys.send(Cancel(number, self._state))
 
         forwarder = threading.Thread(target=forward, daemon=True)
         forwarder.start()
@@ -219,7 +221,7 @@ class SiteSwitch(threading.Thread):
 
         def renew() -> None:
             while not is_done.wait(RENEW_S):
-                self._context.deploys.send(Renew(number, self._state))
+                self._apply_context.deploys.send(Renew(number, self._state))
 
         renewer = threading.Thread(target=renew, daemon=True)
         renewer.start()
@@ -230,8 +232,8 @@ class SiteSwitch(threading.Thread):
             renewer.join()
 
     def _report(self, number: int) -> Report:
-        with self._renewing(number), self._context.listing:
-            listings = in_parallel(self._containers_on, self._context.hosts)
+        with self._renewing(number), self._apply_context.listing:
+            listings = in_parallel(self._containers_on, self._apply_context.hosts)
         listed: list[Container] = []
         reported = []
         lost_hosts = set()
@@ -249,13 +251,13 @@ class SiteSwitch(threading.Thread):
             is_interrupted=self._decision is Decision.CANCELLED,
             is_approved=self._decision is Decision.APPROVED,
         )
-        request = replace(self._request, start_s=self._context.start_limit_s(listed))
+        request = replace(self._request, start_s=self._apply_context.start_limit_s(listed))
         return Report(number, self._state, request, engines)
 
     def _containers_on(self, host: Host) -> list[Container] | None:
         """Return the site's containers on a host; None if the host does not respond."""
         try:
-            containers = host.containers(self._context.project, self.name)
+            containers = host.containers(self._apply_context.project, self.name)
             if self._is_holding:
                 containers = [self._probes.checked(host.engine, each, is_up=self._may_probe) for each in containers]
         except FAILURES as error:
@@ -274,7 +276,7 @@ class SiteSwitch(threading.Thread):
 
     def _execute(self, command: Command) -> None:
         """Execute a balancer's command. MIGRATE and KEEP need nothing: the release migrates, and keeps a history."""
-        hosts = self._context.hosts
+        hosts = self._apply_context.hosts
         match command.verb:
             case Verb.START if self._site:
                 self._was_told_to_start = True
@@ -302,7 +304,7 @@ class SiteSwitch(threading.Thread):
         if self._site and not self._wrong_listener and not self.is_serving:
             self._wrong_listener = self._site.wrong_listener()
         for container in command.containers:
-            host = self._context.hosts[container.host]
+            host = self._apply_context.hosts[container.host]
             self._print(f"the last log lines on {host.name}:\n{last_output(host, container.id)}")
 
 
