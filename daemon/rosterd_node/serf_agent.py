@@ -37,7 +37,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from rosterd_node import log_relay, serf_snapshot, state_handler
+from rosterd_node import log_relay, memory_file, serf_snapshot, state_handler
 from rosterd_node.agent_settings import GOSSIP_PORT, AgentSettings, AgentSettingsError, read_settings
 from rosterd_node.declaration import PROTECTED, PROTECTIONS, with_protected_mark
 from rosterd_node.endpoints import join_endpoint, split_endpoint
@@ -244,7 +244,7 @@ def _write_or_keep_in_memory(path: Path, content: object) -> Path:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT):
             raise
         sys.stderr.write(f"serf agent: the disk is full, so {path} is kept in memory until the agent's next start\n")
-        descriptor = os.memfd_create(path.name, flags=0)
+        descriptor = memory_file.create(path.name, is_inherited=True)
         os.write(descriptor, json.dumps(content).encode())
         return Path(f"/proc/self/fd/{descriptor}")
     return path

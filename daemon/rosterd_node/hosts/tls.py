@@ -16,6 +16,8 @@ import subprocess
 import sys
 from typing import TYPE_CHECKING
 
+from rosterd_node import memory_file
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
@@ -56,7 +58,7 @@ def _strict(protocol: int) -> ssl.SSLContext:
 def _context(key: str, protocol: int) -> ssl.SSLContext:
     context = _strict(protocol)
     # The module `ssl` reads a private key only from a file.
-    with os.fdopen(os.memfd_create("rosterd-tls"), "wb", buffering=0) as file:
+    with os.fdopen(memory_file.create("rosterd-tls"), "wb", buffering=0) as file:
         file.write(key_and_certificate(key))
         path = f"/proc/self/fd/{file.fileno()}"
         context.load_cert_chain(path)

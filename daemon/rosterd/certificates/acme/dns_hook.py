@@ -21,6 +21,7 @@ from rosterd.certificates.acme.dns_credentials import HookFailed, read_options, 
 from rosterd.certificates.acme.ledger import Failure, Record, Scope
 from rosterd.escaping import escaped
 from rosterd.settings.acme import AcmeSettings
+from rosterd_node import memory_file
 
 HOOK_WITHIN_S: Final = 120.0
 MAX_OUTPUT: Final = 65536
@@ -84,7 +85,7 @@ def _environment(settings: AcmeSettings, zone: str) -> dict[str, str]:
 def _output_of(command: Sequence[str], environ: Mapping[str, str]) -> tuple[int, str]:
     """The output goes to memory: a pipe would make us wait for each process that the program leaves behind."""
     with (
-        open(os.memfd_create("dns-hook"), "w+b") as output,  # noqa: PTH123  a descriptor
+        open(memory_file.create("dns-hook"), "w+b") as output,  # noqa: PTH123  a descriptor
         subprocess.Popen(  # noqa: S603  the operator's program
             command, env=environ, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
         ) as process,
