@@ -37,8 +37,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    # hypothesis looks for the owner of its generator with gc.get_referrers, which skips what `pytest_collection` froze.
+    config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed an object")
     config.pluginmanager.register(SharedFixtures())
-    is_overruled = config.getoption("numprocesses", None) is not None or config.option.usepdb
+    uses_xdist = config.getoption("numprocesses", None) is not None or hasattr(config, "workerinput")
+    is_overruled = uses_xdist or config.option.usepdb
     if config.option.forks > 0 and not is_overruled:
         config.pluginmanager.register(Forks(config.option.forks))
 
