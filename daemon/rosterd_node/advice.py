@@ -14,6 +14,9 @@ from rosterd_node.setups import Setup, in_use
 _ON_HOST = ("--on", "ssh://HOST")
 """A host does not know the URL by which rosterctl reaches it."""
 
+_SUPERVISED_LOGS = {"haproxy": "haproxy stderr", "rosterd-agent": "serf"}
+"""The arguments of `supervisorctl tail` in an operator's own image, by the program's unit."""
+
 
 class Place(Enum):
     SHELL = auto()
@@ -41,10 +44,19 @@ def spell(command: Command, setup: Setup) -> str:
     line = shlex.join(command.words)
     if setup is Setup.MACHINE or command.place is Place.SHELL:
         return line
+    if setup in (Setup.CONTAINER, Setup.OWN_IMAGE):
+        return _log_in_own_container(command.words[-1], setup) if command.place is Place.JOURNAL else line
     docker, balancer = ("docker compose", "balancer") if setup is Setup.SIDECARS else ("docker", "rosterd-balancer")
     if command.place is Place.JOURNAL:
         return f"{docker} logs {balancer}"
     return f"{docker} exec {balancer} {line}"
+
+
+def _log_in_own_container(unit: str, setup: Setup) -> str:
+    """Return the command that shows a program's log. Only the operator knows the container's name."""
+    if setup is Setup.OWN_IMAGE and unit in _SUPERVISED_LOGS:
+        return f"docker exec CONTAINER supervisorctl tail {_SUPERVISED_LOGS[unit]}"
+    return "docker logs CONTAINER"
 
 
 def rosterd(*arguments: str) -> Command:

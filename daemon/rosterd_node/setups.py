@@ -22,19 +22,27 @@ A variable would change the containers' definitions, and an older release would 
 
 class Setup(Enum):
     MACHINE = auto()
+    CONTAINER = auto()
+    """The shipped image in a container that the operator has defined, as in examples/own-config."""
+    OWN_IMAGE = auto()
+    """An image such as examples/own-image, whose output lacks the messages of HAProxy and Serf."""
     SIDECARS = auto()
     SCRIPTS = auto()
     ROSTERCTL = auto()
 
 
 def detect(environ: Mapping[str, str], marks: Iterable[str] = ()) -> Setup:
-    """Only a balancer can tell the first three apart, and only its messages differ between them."""
+    """Only a balancer can tell the first five apart, and only its messages differ between them."""
     if environ.get(BY_ROSTERCTL) or any(map(os.path.exists, marks)):
         return Setup.ROSTERCTL
     overrides = {path.strip().rpartition("/")[2] for path in environ.get("ROSTERD_OVERRIDES", "").split(":")}
     if "docker-host.toml" in overrides:
         return Setup.SCRIPTS
-    return Setup.SIDECARS if "compose.toml" in overrides else Setup.MACHINE
+    if "compose.toml" in overrides:
+        return Setup.SIDECARS
+    if "NODE_SPOOL" not in environ:  # rosterd_node.container, the first program of each image, requires it
+        return Setup.MACHINE
+    return Setup.CONTAINER if "NODE_PARTS" in environ else Setup.OWN_IMAGE
 
 
 @functools.cache

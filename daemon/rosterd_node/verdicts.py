@@ -17,6 +17,8 @@ import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from rosterd_node import advice
+
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 
@@ -71,7 +73,9 @@ OLDER = (
     "its response is used as it is; upgrade it"
 )
 NOT_SERVED = "does not serve it yet (if it has no service for this node: --skip-balancer)"
-NO_BALANCER = "the agent knows no balancer, a member with the tag role=balancer: `journalctl -u rosterd-agent` says why"
+NO_BALANCER = (
+    f"the agent knows no balancer, a member with the tag role=balancer: `{advice.journal('rosterd-agent')}` says why"
+)
 NO_SERVICE = "no balancer has a service in which this node is ready: see `match` in their settings"
 
 

@@ -27,7 +27,7 @@ LITERAL = re.compile(r"(?:`|\b(?:[Rr]un|see) )((?:rosterd-(?:host|deploy)|roster
 
 WITHOUT_ROSTERCTL = (
     *(f"rosterd/cli/{name}" for name in ("balancer.py", "balancer_setup.py", "shared_address.py", "rolling/")),
-    *(f"rosterd_node/{name}.py" for name in ("command", "joining", "local_agent", "machine", "verdicts")),
+    *(f"rosterd_node/{name}.py" for name in ("command", "joining", "local_agent", "machine")),
     "rosterd/releases/script.py",
     "rosterd_node/registrar/sidecars/",
 )
@@ -40,13 +40,22 @@ NO_COUNTERPART = {
     "rosterd_node/container.py": {"docker rm"},
     "rosterd_node/hosts/runner.py": {"docker save", "docker load"},
 }
+OF_SYSTEMD = re.compile("journalctl|systemctl")
+ONLY_UNDER_SYSTEMD = {
+    *(f"rosterd/cli/{name}.py" for name in ("balancer", "balancer_setup", "shared_address", "wheel_install")),
+    *(f"rosterd_node/{name}.py" for name in ("joining", "local_agent", "machine")),
+}
+"""`rosterd init`, keepalived's handover and `rosterd-node`. In a container, each refuses before such advice."""
+
+
+def texts_in(source: str) -> list[str]:
+    nodes = list(ast.walk(ast.parse(source)))
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    return [str(node.value) for node in nodes if isinstance(node, ast.Constant) and node not in docstrings]
 
 
 def literal_commands(source: str) -> set[str]:
-    nodes = list(ast.walk(ast.parse(source)))
-    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
-    texts = [str(node.value) for node in nodes if isinstance(node, ast.Constant) and node not in docstrings]
-    return {command.strip() for text in texts for command in LITERAL.findall(text)}
+    return {command.strip() for text in texts_in(source) for command in LITERAL.findall(text)}
 
 
 def test_messages_take_their_commands_from_the_module_advice() -> None:
@@ -55,6 +64,14 @@ def test_messages_take_their_commands_from_the_module_advice() -> None:
         if not name.startswith((*WITHOUT_ROSTERCTL, *REFERENCE)) and LITERAL.search(source):
             found[name] = literal_commands(source)
     assert {name: commands for name, commands in found.items() if commands} == NO_COUNTERPART
+
+
+def test_no_message_in_a_container_names_a_command_of_systemd() -> None:
+    suspects = {name: source for name, source in SOURCES.items() if OF_SYSTEMD.search(source)}
+    naming = {name for name, source in suspects.items() if any(map(OF_SYSTEMD.search, texts_in(source)))}
+    assert naming == {*ONLY_UNDER_SYSTEMD, "rosterd_node/advice.py"}
+    for setup in set(Setup) - {Setup.MACHINE}:
+        assert [command for command in advised() if OF_SYSTEMD.search(advice.spell(command, setup))] == []
 
 
 def advised() -> set[advice.Command]:

@@ -20,6 +20,7 @@ from typing import TypeVar
 import psutil
 
 from rosterd.proxy.runtime_api.master import parse_messages
+from rosterd_node import advice
 
 _PROC = Path("/proc")
 _CREDENTIALS = struct.Struct("3i")
@@ -222,7 +223,7 @@ def stderr_tail(file: Path | None, process: psutil.Process | None) -> StderrTail
     if target == os.devnull:
         return StderrTail(None, 0, "it is not written (-q); start HAProxy by hand without -q on that file to see it")
     if target.startswith("socket:"):
-        return StderrTail(None, 0, "it is in the journal of HAProxy's service (journalctl)")
+        return StderrTail(None, 0, f"it is in HAProxy's log, which `{advice.journal('haproxy')}` shows")
     return StderrTail(None, 0, "it is in the log that HAProxy's supervisor keeps; proxy.stderr_file names it")
 
 

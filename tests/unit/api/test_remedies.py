@@ -37,6 +37,24 @@ def test_command_fits_the_set_up(file: str, prefix: str, log: str) -> None:
     assert spell(kinds.HAPROXY.command, detect(environ)) == log
 
 
+@pytest.mark.parametrize(
+    ("files", "logs"),
+    [
+        (("compose/Dockerfile", "examples/own-config/compose.yaml"), {"docker logs CONTAINER"}),
+        (
+            ("examples/own-image/Dockerfile", "examples/own-config/compose.yaml"),
+            {f"docker exec CONTAINER supervisorctl tail {log}" for log in ("serf", "haproxy stderr")},
+        ),
+    ],
+    ids=["own-config", "own-image"],
+)
+def test_command_fits_the_operators_container(files: tuple[str, ...], logs: set[str]) -> None:
+    text = "".join((TREE / file).read_text(encoding="utf-8") for file in files)
+    setup = detect(dict(re.findall(r"\b([A-Z_]+)(?:=|: )(\S+)", text)))
+    lines = {spell(kind.command, setup) for kind in kinds.KINDS if kind.command}
+    assert {line for line in lines if not line.startswith(("rosterd ", "serf "))} == logs
+
+
 def test_command_fits_a_docker_host() -> None:
     balancer = containers.balancer("image", HostConfig("web1", "10.0.0.1", (), "/settings"), has_ipv6=False)
     environ = dict(variable.split("=") for variable in balancer.variables)
