@@ -26,6 +26,7 @@ from rosterd.services.routes import Unrouted
 from rosterd.services.table import ServiceTable
 from rosterd.services.unused_tags import UnusedTags
 from rosterd.settings import PolicySettings, ServiceSettings, TlsSettings
+from rosterd.system.mounts import StaleMount
 from rosterd.weights.effective import Weights
 from rosterd_node.endpoints import port_of
 from rosterd_node.hosts.listing import TARGET
@@ -108,6 +109,7 @@ class Report:
     missing_nodes: tuple[MissingNode, ...] = ()
     full_disks: tuple[str, ...] = ()
     """The balancer's folders that are on a full disk."""
+    stale_mounts: tuple[StaleMount, ...] = ()
     settings_digest: str = ""
     changed_files: tuple[ChangedFile, ...] = ()
     requested_reloads: RequestedReloads = field(default_factory=RequestedReloads)

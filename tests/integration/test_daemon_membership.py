@@ -270,7 +270,7 @@ def test_commands_agree_with_the_daemon(balancer: Balancer, web: WebNode) -> Non
     assert rendered == balancer.haproxy.config.read_text()
     planned = json.loads(plan)
     assert (planned.pop("action"), planned.pop("refused"), planned.pop("lines_total")) == ("nothing", "", 0)
-    assert set(planned) == {"reasons", "commands", "waits", "lines", "diff", "left", "certificates"}
+    assert set(planned) == {"reasons", "commands", "waits", "lines", "diff", "left", "survived", "certificates"}
     assert not any(planned.values())
     assert web.name in {row["name"] for row in json.loads(members)["members"]}
     answer = json.loads(status)

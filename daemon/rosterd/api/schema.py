@@ -287,6 +287,15 @@ class MissingNode(TypedDict):
     """Whether it makes the status a warning; see `serf.missing_warning_s`."""
 
 
+class StaleMount(TypedDict):
+    """A mounted file that is no longer the one at the path on the host."""
+
+    file: str
+    """Its path as the daemon sees it."""
+    renamed_to: str
+    """Name that it now has on the host, such as that of an editor's backup; empty if it is deleted there."""
+
+
 class ChangedFile(TypedDict):
     """A file that the configuration reads, and whose present content HAProxy lacks."""
 
@@ -615,6 +624,8 @@ class Plan(TypedDict):
     left: list[Reason]
     """Differences that the plan does not remove: text with `reload.on_text = "warn"`, servers that the template leaves
     out, and what a reload with this configuration has not changed."""
+    survived: list[Reason]
+    """Those of `left` that were there again right after their own reload, and whose next reload therefore waits."""
 
 
 class DryRun(Plan):
@@ -1055,6 +1066,8 @@ class Facts(TypedDict):
     """The sites, workers and databases on Docker hosts that keep crashing; at most 100."""
     full_disks: list[str]
     """The folders of this balancer whose disk has no space or no inodes left."""
+    stale_mounts: list[StaleMount]
+    """Files that are mounted alone, and that the host has replaced since, so that no edit of them arrives."""
     deploys: list[Deploy]
     """Deploys that are running, or were left unfinished."""
     rule_differences: list[RuleDifference]

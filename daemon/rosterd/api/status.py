@@ -431,6 +431,7 @@ def plan_answer(planned: Planned) -> schema.Plan:
         "lines": [_line(line) for line in planned.lines[:MAX_LINES]],
         "lines_total": len(planned.lines),
         "left": [_reason(reason) for reason in planned.left],
+        "survived": [_reason(reason) for reason in planned.left if reason.has_survived],
     }
 
 
@@ -528,6 +529,7 @@ def status_frame(
         "missing_nodes": [_missing_node(each) for each in report.missing_nodes],
         "crashing": crashing_answer(report),
         "full_disks": list(report.full_disks),
+        "stale_mounts": [{"file": each.file, "renamed_to": each.renamed_to} for each in report.stale_mounts],
         "deploys": [_deploy(each) for each in report.deploys],
         "rule_differences": list(overview.rule_differences),
         "unused_tags": unused_tags_answer(report),

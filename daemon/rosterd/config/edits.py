@@ -104,6 +104,11 @@ class Edits:
         self._noted = asyncio.Event()
 
     @property
+    def files(self) -> tuple[Path, ...]:
+        """The settings and the template, with all files that they include."""
+        return self._files
+
+    @property
     def are_under_way(self) -> bool:
         """True from a change of the files until the loop has taken the result.
 

@@ -29,6 +29,8 @@ class Reason:
 
     kind: ReasonKind
     detail: str
+    has_survived: bool = field(default=False, compare=False)
+    """It was there again right after its own reload."""
 
 
 @dataclass(frozen=True, slots=True)

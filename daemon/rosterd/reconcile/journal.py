@@ -211,15 +211,18 @@ def log_not_applied(before: Planned, after: Planned) -> None:
     is_the_same = after.left == before.left and (after.lines == before.lines or not after.left)
     if after.plan is None or is_the_same:
         return
-    if after.left:
+    if survivors := [reason.detail for reason in after.left if reason.has_survived]:
+        effect = "the next reload for these reasons backs off; other changes are applied as usual"
+        log.warning("reload.futile", reasons=survivors[:MAX_LISTED], effect=effect)
+    if others := [reason.detail for reason in after.left if not reason.has_survived]:
         log.warning(
             "text.not_applied",
-            reasons=[reason.detail for reason in after.left[:MAX_LISTED]],
+            reasons=others[:MAX_LISTED],
             lines_added=added_lines(after.lines),
             lines_removed=removed_lines(after.lines),
             effect="HAProxy runs without it until the next reload, edit or change of servers",
         )
-    else:
+    if not after.left:
         log.info("text.applied", reasons=[reason.detail for reason in before.left[:MAX_LISTED]])
 
 

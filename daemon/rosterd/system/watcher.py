@@ -24,6 +24,7 @@ from watchdog.version import VERSION_MAJOR
 
 from rosterd.system.file_reader import FilesHang, read_within
 from rosterd.system.files import Stamp, stamp_of
+from rosterd.system.mounts import mount_id_of
 from rosterd.system.settling import FileChange
 
 log = structlog.get_logger(__name__)
@@ -178,18 +179,9 @@ def _inode_of(path: Path) -> Stamp:
 def _is_mounted(path: Path) -> bool:
     """Return whether a file is a mount point. `os.path.ismount` misses one from the same file system."""
     try:
-        return _mount_of(path) != _mount_of(path.parent)
+        return mount_id_of(path) != mount_id_of(path.parent)
     except OSError:
         return False
-
-
-def _mount_of(path: Path) -> list[str]:
-    descriptor = os.open(path, os.O_PATH | os.O_NOFOLLOW)
-    try:
-        facts = Path(f"/proc/self/fdinfo/{descriptor}").read_text(encoding="ascii")
-    finally:
-        os.close(descriptor)
-    return [line for line in facts.splitlines() if line.startswith("mnt_id:")]
 
 
 def _log_refused(directory: Path, error: str) -> None:

@@ -68,6 +68,7 @@ def test_public_text_quotes_no_configuration() -> None:
         "edit rejected": "haproxy.cfg.j2",
         "file rejected": "a.map",
         "apply failed": "HAProxy's configuration",
+        "futile reload": "HAProxy's configuration",
         "not applied": "",
     }
 

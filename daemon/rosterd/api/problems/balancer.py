@@ -66,8 +66,13 @@ def of_configuration(status: schema.Facts) -> Iterator[Problem]:
         yield _failed_change(kinds.EDIT_REJECTED, text, "the settings or the template")
     if error := status["action_error"]:
         yield _failed_change(kinds.ACTION_FAILED, error, "HAProxy's configuration")
+    survived = status["plan"].get("survived", [])
+    for reason in survived:
+        text = f"a reload has not ended this difference, so the next one for it waits: {reason['detail']}"
+        yield replace(_problem(kinds.FUTILE_RELOAD, text), detail="HAProxy's configuration")
     for reason in status["plan"].get("left", ()):
-        yield _problem(kinds.NOT_APPLIED, reason["detail"])
+        if reason not in survived:
+            yield _problem(kinds.NOT_APPLIED, reason["detail"])
     for row in status.get("rule_differences", ()):
         yield _problem(kinds.RULES_DIFFER, row["text"])
 
@@ -82,6 +87,11 @@ def _failed_change(kind: Kind, error: str, default_file: str) -> Problem:
 
 
 def of_files(status: schema.Facts) -> Iterator[Problem]:
+    for mount in status.get("stale_mounts", ()):
+        fate = f"renamed it to {mount['renamed_to']}" if mount["renamed_to"] else "replaced or deleted it"
+        text = f"{mount['file']} is mounted alone, and the host has {fate}, so no edit of it arrives"
+        remedy = "restart the container, and mount the file's folder instead of the file"
+        yield _problem(kinds.STALE_MOUNT, f"{text}: {remedy}", mount["file"])
     for row in status.get("changed_files", ()):
         text = f"{row['file']}: {row['reason'].removesuffix('.')}"
         if row["rejected"]:

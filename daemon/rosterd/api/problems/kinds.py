@@ -159,6 +159,10 @@ EDIT_REJECTED = Kind("edit rejected", _WARNING, "an-edit-is-rejected", advice.ro
     sync="edit rejected", quotes_configuration=True)
 FILE_REJECTED = Kind("file rejected", _WARNING, "a-file-is-rejected",
     sync="file rejected", quotes_configuration=True)
+STALE_MOUNT = Kind("stale mount", _WARNING, "a-mount-is-stale",
+    sync="stale mount")
+FUTILE_RELOAD = Kind("futile reload", _WARNING, "a-reload-has-no-effect", advice.rosterd("plan"),
+    sync="not in sync", quotes_configuration=True)
 
 # --- warnings without a headline --------------------------------------------------------------------------------
 NOT_APPLIED = Kind("not applied", _WARNING, "a-change-cannot-be-applied", advice.rosterd("plan"),

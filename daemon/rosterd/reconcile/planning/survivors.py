@@ -1,0 +1,70 @@
+"""Holds back the reasons for a reload that have survived their own reload. Pure.
+
+A reason survives if the first plan after a successful reload has it again, for the very text that was loaded. Another
+reload would not end it either, so it backs off: it is a reason again after `FIRST_RETRY_S`, and then ever more rarely.
+
+A reason's words may also fit a real change. So it is held only while the text keeps its structure, services and hosts.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Final
+
+from rosterd.model import Desired, Reason
+
+FIRST_RETRY_S: Final = 60.0
+MAX_RETRY_S: Final = 3600.0
+"""Each reload ends the longest sessions sooner or later, so the retries become much rarer than those of a failure."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Reloaded:
+    reasons: frozenset[Reason]
+    desired: Desired
+
+
+class Survivors:
+    def __init__(self) -> None:
+        self._unjudged: _Reloaded | None = None
+        self._survived: _Reloaded | None = None
+        self._wait_s = 0.0
+        self._retry_at = 0.0
+
+    def note_reload(self, reasons: tuple[Reason, ...], desired: Desired) -> None:
+        self._unjudged = _Reloaded(frozenset(reasons), desired)
+
+    def among(self, reasons: tuple[Reason, ...], desired: Desired, now: float) -> tuple[Reason, ...]:
+        """Return those of a plan's reasons that have survived. It is called with each plan, also without reasons."""
+        reloaded, self._unjudged = self._unjudged, None
+        if reloaded is not None:
+            self._judge(reloaded, reasons, desired, now)
+        if not reasons:
+            self._survived, self._wait_s = None, 0.0
+        known = self._survived
+        if known is None:
+            return ()
+        if not _has_frame_of(desired, known.desired):
+            self._retry_at = now
+        return tuple(replace(reason, has_survived=True) for reason in reasons if reason in known.reasons)
+
+    def are_held(self, now: float) -> bool:
+        return now < self._retry_at
+
+    def _judge(self, reloaded: _Reloaded, reasons: tuple[Reason, ...], desired: Desired, now: float) -> None:
+        """Back off from the reasons that are there again, be they the reload's own or those that were held."""
+        before = self._survived.reasons if self._survived else frozenset()
+        again = (reloaded.reasons | before).intersection(reasons)
+        if not again or not _has_frame_of(desired, reloaded.desired):
+            return
+        if not desired.has_text_of(reloaded.desired):  # a member has changed meanwhile, which may be the new cause
+            again &= before
+        self._survived = _Reloaded(again, desired)
+        self._wait_s = min(2 * self._wait_s or FIRST_RETRY_S, MAX_RETRY_S)
+        self._retry_at = now + self._wait_s
+
+
+def _has_frame_of(one: Desired, other: Desired) -> bool:
+    """Return whether two states differ in no more than their servers."""
+    hosts, other_hosts = (each.contents and each.contents.hosts for each in (one, other))
+    return (one.structure, one.lines.keys(), hosts) == (other.structure, other.lines.keys(), other_hosts)
