@@ -11,6 +11,7 @@ from rosterd import __version__
 from rosterd.certificates.provider import CertificateProvider
 from rosterd.daemon.disk_watch import DiskWatch
 from rosterd.daemon.lifecycle import Part
+from rosterd.daemon.mount_watch import MountWatch
 from rosterd.daemon.notifications import Notifications
 from rosterd.reconcile.reconciler import Reconciler
 from rosterd.reconcile.watches.counter_feed import CounterFeed
@@ -27,6 +28,7 @@ class Control:
     steering: SteeringController
     certificates: CertificateProvider
     disks: DiskWatch
+    mounts: MountWatch
     notifications: Notifications
     feed: CounterFeed
     clock: Callable[[], float]
@@ -40,6 +42,7 @@ class Control:
             self.certificates.acme.run,
             self.certificates.acme.run_checks,
             self.disks.run,
+            self.mounts.run,
             partial(self.feed.serve, self.steering.canaries),
             partial(self.feed.serve, self.steering.deploys),
         )
@@ -81,6 +84,7 @@ class Control:
             manual_notes=haproxy.manual.notes.away(decider.served),
             blocked_udp=agent.snapshot.blocked_udp if agent.snapshot else None,
             full_disks=tuple(map(str, self.disks.full)),
+            stale_mounts=self.mounts.stale,
             message_error=self.notifications.error,
             limits=settings.policy,
             agent_since=agent.reachability.since,

@@ -31,6 +31,7 @@ from rosterd.daemon.control import Control
 from rosterd.daemon.disk_watch import DiskWatch
 from rosterd.daemon.lifecycle import Part
 from rosterd.daemon.maintenance import Maintenance
+from rosterd.daemon.mount_watch import MountWatch
 from rosterd.daemon.notifications import Notifications
 from rosterd.daemon.stored_notes import StoredNotes
 from rosterd.errors import ProxyError, SettingsError
@@ -152,7 +153,8 @@ def build_control(deps: Dependencies) -> Control:
     certificates = CertificateProvider(CertificateKeeper(deps.runtime, deps.clock, time.time), balancers)
     reconciler: Reconciler = Reconciler(deps, state, feed, steering, certificates)
     disks = DiskWatch(deps.edits.rollout.newest.settings.proxy)
-    control: Control = Control(reconciler, steering, certificates, disks, Notifications(reconciler), feed, deps.clock)
+    mounts, notifications = MountWatch(deps.edits, deps.installer.referenced), Notifications(reconciler)
+    control: Control = Control(reconciler, steering, certificates, disks, mounts, notifications, feed, deps.clock)
     return control
 
 

@@ -64,6 +64,7 @@ class TestStatus:
             "manual_notes": [],
             "crashing": [],
             "full_disks": [],
+            "stale_mounts": [],
             "blocked_udp": None,
             "message_error": "",
             "changed_files": [],
@@ -225,6 +226,7 @@ class TestStatus:
                 "lines": [],
                 "lines_total": 0,
                 "left": [],
+                "survived": [],
             },
             "refused": [],
             "file": {"in_sync": True},
@@ -393,7 +395,8 @@ class TestPlan:
     )
     def test_each_kind_of_plan_has_the_same_fields(self, plan: Plan | None, shown: dict[str, object]) -> None:
         """Programs need not test for missing fields."""
-        assert as_json(plan_answer(Planned(plan))) == shown | {"lines": [], "lines_total": 0, "left": []}
+        empty = {"lines": [], "lines_total": 0, "left": [], "survived": []}
+        assert as_json(plan_answer(Planned(plan))) == shown | empty
 
 
 # --- members read back ------------------------------------------------------------------------------------------

@@ -58,6 +58,7 @@ from rosterd.reconcile.planning.diff import (
 from rosterd.reconcile.planning.outcome import Goal, Outcome
 from rosterd.reconcile.planning.own_checks import CheckResult, OwnChecks
 from rosterd.reconcile.planning.running_config import RunningConfig, template_servers_of, text_of, text_on_disk
+from rosterd.reconcile.planning.survivors import Survivors
 from rosterd.reconcile.planning.transitions import Transitions
 from rosterd.reconcile.state import Membership
 from rosterd.services.route_map import RULES, steered_services
@@ -85,6 +86,8 @@ class PlannerInput:
     on_trial: bool = False
     reload_anyway: str = ""
     left: frozenset[Reason] = field(default_factory=frozenset)
+    held: tuple[Reason, ...] = ()
+    """Reasons that back off, so that no step may count on their reload."""
     cookies: frozenset[str] = frozenset()
     """The services that are sticky by cookie."""
     returning: frozenset[ServerKey] = frozenset()
@@ -115,7 +118,7 @@ def next_plan(inputs: PlannerInput) -> Planned:
     found = _text_difference(inputs, running, backends)
     desired, omitted = _without_omitted(with_leaving(inputs.desired, backends.gone))
     is_only_reported = inputs.settings.reload.on_text == "warn" and not found.is_edit
-    reasons = () if is_only_reported else found.reasons
+    reasons = () if is_only_reported else tuple(each for each in found.reasons if each not in inputs.held)
     closed = frozenset() if is_only_reported or found.is_edit else found.services
     plan = with_backends(_plan(inputs, desired, running, reasons, closed), backends, running, inputs.text)
     other_rules = _services_with_other_rules(inputs)
@@ -132,7 +135,7 @@ def next_plan(inputs: PlannerInput) -> Planned:
     futile: tuple[Reason, ...] = ()
     if isinstance(plan, Reload):
         futile = tuple(reason for reason in plan.reasons if reason in inputs.left)
-        plan = _without(replace(plan, lines=found.lines), futile)
+        plan = _without(replace(plan, lines=found.lines), futile + inputs.held)
     left = (*omitted, *(found.reasons + misplaced if is_only_reported else ()), *futile)
     return Planned(plan, left, futile, found.lines)
 
@@ -408,6 +411,7 @@ class Planner:
         self._text = RunningConfig()
         self._members_only = MembersOnly()
         self._left: tuple[str, frozenset[Reason]] = ("", frozenset())
+        self._survivors = Survivors()
 
     def knows_config_of(self, running: Running) -> bool:
         return running.pid == self._text.pid
@@ -432,12 +436,27 @@ class Planner:
         outcome, on_trial = goal.outcome, goal.is_on_trial and not self._rollout.goes_back
         if not (on_trial and is_trial_by_reload(self._inputs(outcome, worker, now, on_trial=True))):
             self._note_transitions(outcome, worker.running, now)
-        planned = next_plan(self._inputs(outcome, worker, now, on_trial=on_trial))
+        inputs = self._inputs(outcome, worker, now, on_trial=on_trial)
+        planned = self._hold_survivors(next_plan(inputs), inputs, now)
         if isinstance(planned.plan, Reload):
             meanwhile = self._meanwhile(goal.fallback, worker, now) if goal.is_on_trial else planned.plan
             planned = replace(planned, meanwhile=meanwhile)
         self.planned = planned
         return planned
+
+    def _hold_survivors(self, planned: Planned, inputs: PlannerInput, now: float) -> Planned:
+        """Return the plan without the reasons that back off. An edit and a forced reload never wait for them."""
+        plan = planned.plan
+        if plan is None or inputs.on_trial or inputs.reload_anyway:
+            return planned
+        survivors = self._survivors.among(plan.reasons if isinstance(plan, Reload) else (), inputs.desired, now)
+        if not survivors:
+            return planned
+        if self._survivors.are_held(now):
+            planned = next_plan(replace(inputs, held=survivors))
+        else:
+            self.expect_new_worker()
+        return replace(planned, left=(*planned.left, *survivors))
 
     def is_drift(self, planned: Planned, desired: Desired) -> bool:
         """True if HAProxy has changed although the desired state has not."""
@@ -464,6 +483,7 @@ class Planner:
         if running is None:
             return "it does not answer on its runtime socket"
         self.transitions.note_reload(running)
+        self._survivors.note_reload(self.planned.plan.reasons if isinstance(self.planned.plan, Reload) else (), desired)
         left = differences_left(desired, running)
         self._left = desired.text, frozenset(left)
         details = "; ".join(reason.detail for reason in left[:MAX_DIFFERENCES_SHOWN])
