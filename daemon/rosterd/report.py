@@ -15,6 +15,7 @@ from rosterd.model.fingerprint import Generation
 from rosterd.model.member import BlockedUdp, HostProblem, MissingNode
 from rosterd.policy import NO_DECISION, Decision, PolicyInput
 from rosterd.reconcile.health import CheckDetails, Health
+from rosterd.reconcile.manual_notes import ManualNote
 from rosterd.reconcile.planning.planner import Planned
 from rosterd.reconcile.state import LastReload
 from rosterd.releases.canary import Rollback
@@ -26,6 +27,7 @@ from rosterd.services.routes import Unrouted
 from rosterd.services.table import ServiceTable
 from rosterd.services.unused_tags import UnusedTags
 from rosterd.settings import PolicySettings, ServiceSettings, TlsSettings
+from rosterd.system.mounts import StaleMount
 from rosterd.weights.effective import Weights
 from rosterd_node.endpoints import port_of
 from rosterd_node.hosts.listing import TARGET
@@ -106,8 +108,11 @@ class Report:
     unused_tags: UnusedTags = field(default_factory=dict)
     host_problems: tuple[HostProblem, ...] = ()
     missing_nodes: tuple[MissingNode, ...] = ()
+    manual_notes: Mapping[ServerKey, ManualNote] = field(default_factory=dict)
+    """The manual states of members that have no server at present."""
     full_disks: tuple[str, ...] = ()
     """The balancer's folders that are on a full disk."""
+    stale_mounts: tuple[StaleMount, ...] = ()
     settings_digest: str = ""
     changed_files: tuple[ChangedFile, ...] = ()
     requested_reloads: RequestedReloads = field(default_factory=RequestedReloads)

@@ -272,6 +272,21 @@ class HostProblem(TypedDict):
     """The cause and the remedy."""
 
 
+class ManualNote(TypedDict):
+    """The manual state of a member that has no server at present. It applies again when the member returns."""
+
+    service: str
+    """Name of the service."""
+    server: str
+    """Name of the server, which is the member's Serf name."""
+    node: str
+    """Display name: the tag `node`, or else the Serf name."""
+    address: str
+    """Address at which the member has to return."""
+    state: Literal["drain", "maint"]
+    """State that an operator has set."""
+
+
 class MissingNode(TypedDict):
     """A machine that failed without leaving, and is neither back nor replaced."""
 
@@ -285,6 +300,15 @@ class MissingNode(TypedDict):
     """Whether its gossip port takes connections while a join fails, as with another gossip key."""
     warning: bool
     """Whether it makes the status a warning; see `serf.missing_warning_s`."""
+
+
+class StaleMount(TypedDict):
+    """A mounted file that is no longer the one at the path on the host."""
+
+    file: str
+    """Its path as the daemon sees it."""
+    renamed_to: str
+    """Name that it now has on the host, such as that of an editor's backup; empty if it is deleted there."""
 
 
 class ChangedFile(TypedDict):
@@ -615,6 +639,8 @@ class Plan(TypedDict):
     left: list[Reason]
     """Differences that the plan does not remove: text with `reload.on_text = "warn"`, servers that the template leaves
     out, and what a reload with this configuration has not changed."""
+    survived: list[Reason]
+    """Those of `left` that were there again right after their own reload, and whose next reload therefore waits."""
 
 
 class DryRun(Plan):
@@ -895,6 +921,8 @@ class Service(Traffic):
     """Number of discovered servers, by state."""
     maintenance: bool
     """Whether all its requests get the maintenance page, by `services.maintenance` or `rosterd maint --service`."""
+    sticky: str | None
+    """How clients keep their server, `services.sticky`. Null like `routing`."""
     missing_auth_server: str | None
     """The name in `forward_auth.service` while no service has it, so that requests get 503; otherwise null."""
     degraded: Degraded | None
@@ -1051,10 +1079,14 @@ class Facts(TypedDict):
     """What is wrong on the Docker hosts; at most 100."""
     missing_nodes: list[MissingNode]
     """Machines that have been missing for between a minute and a week, or that refuse to join; at most 64."""
+    manual_notes: list[ManualNote]
+    """Manual states of members that are away; at most 100."""
     crashing: list[Crashing]
     """The sites, workers and databases on Docker hosts that keep crashing; at most 100."""
     full_disks: list[str]
     """The folders of this balancer whose disk has no space or no inodes left."""
+    stale_mounts: list[StaleMount]
+    """Files that are mounted alone, and that the host has replaced since, so that no edit of them arrives."""
     deploys: list[Deploy]
     """Deploys that are running, or were left unfinished."""
     rule_differences: list[RuleDifference]

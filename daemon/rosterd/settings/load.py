@@ -25,7 +25,7 @@ from rosterd.settings.hosts import HostsSettings
 from rosterd.settings.notify import NotifySettings
 from rosterd.settings.overrides import Overrides, present_overrides
 from rosterd.settings.schema import Settings
-from rosterd.settings.sections import AdminSettings, PolicySettings, SerfSettings
+from rosterd.settings.sections import AdminSettings, PolicySettings, ProxySettings, SerfSettings
 from rosterd.settings.wording import reason_of
 from rosterd.system.files import MAX_SETTINGS_BYTES, not_utf8, parse_json, parse_toml, read_text
 from rosterd.values import STORED
@@ -360,6 +360,11 @@ def load_serf(path: Path | None) -> SerfSettings:
     return _load_section(path, "serf", SerfSettings)
 
 
+def load_proxy(path: Path | None) -> ProxySettings:
+    """Read the section `proxy` in the same way."""
+    return _load_section(path, "proxy", ProxySettings)
+
+
 def load_hosts(path: Path | None) -> HostsSettings:
     """Read the section `hosts` in the same way."""
     return _load_section(path, "hosts", HostsSettings)
@@ -373,12 +378,21 @@ def load_notify(path: Path | None) -> NotifySettings:
 def _load_section(path: Path | None, name: str, model: type[SectionT]) -> SectionT:
     files = _files(path)
     try:
-        sources = [*(copy.deepcopy(dict(each)) for each in files.values()), from_variables(os.environ)]
-        for source in sources:
-            compat.rename_settings(source)
+        sources = map(_renamed, (*files.values(), from_variables(os.environ)))
         return model.model_validate(reduce(overridden, sources).get(name, {}))
     except ValidationError as error:
         raise SettingsError(tuple(Mistakes(files, frozenset(os.environ)).sentences(error, name))) from error
+
+
+def read_sources(path: Path | None) -> tuple[dict[Path, dict[str, Any]], dict[str, Any]]:
+    """Return the keys of each file and those of the variables, under their current names. Raises `SettingsError`."""
+    return {file: _renamed(content) for file, content in _files(path).items()}, _renamed(from_variables(os.environ))
+
+
+def _renamed(content: Mapping[str, Any]) -> dict[str, Any]:
+    renamed = copy.deepcopy(dict(content))
+    compat.rename_settings(renamed)
+    return renamed
 
 
 def _read_overrides() -> Overrides:

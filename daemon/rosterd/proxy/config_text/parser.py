@@ -40,6 +40,7 @@ from rosterd.proxy.config_text.lines import (
     ConfigLine,
     ConfigSection,
     SectionText,
+    section_of,
     template_numbers,
 )
 from rosterd.proxy.config_text.server_keywords import WITH_VALUE, is_on
@@ -373,7 +374,7 @@ def _used_defaults(sections: Iterable[ConfigSection]) -> Iterator[str]:
 
 
 def section_names(contents: ParsedConfig) -> frozenset[str]:
-    return frozenset(each.split()[1] for each in set(map(itemgetter(0), contents.frame)) if " " in each)
+    return frozenset(section_of(each).name for each in set(map(itemgetter(0), contents.frame))) - {""}
 
 
 def frame_digest(contents: ParsedConfig) -> str:
