@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
-from rosterd.proxy.config_text.lines import ConfigLine, ConfigSection, section_texts
+from rosterd.proxy.config_text.inheritance import with_inherited
+from rosterd.proxy.config_text.lines import ConfigLine, ConfigSection, SectionText
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,14 +73,13 @@ def _from_address(server: ConfigLine) -> Sequence[str]:
 def proxies_in(text: str) -> list[Proxy]:
     """Return the proxies of a configuration, without the internal ones of the shipped fragments."""
     proxies = []
-    named: dict[str, tuple[ConfigLine, ...]] = {}
-    last: tuple[ConfigLine, ...] = ()
-    for number, section in section_texts(text):
+    no_lines: tuple[ConfigLine, ...] = ()
+    for number, section, inherited in with_inherited(text, no_lines, _with_lines):
         head = section.head
-        if head.keyword == "defaults":
-            last = (*named.get(head.base, ()), *section.lines(number))
-            if head.name:
-                named[head.name] = last
-        elif (head.has_servers or head.keyword == "frontend") and not head.name.startswith("rosterd:"):
-            proxies.append(Proxy(head, (*named.get(head.base, last), *section.lines(number))))
+        if (head.has_servers or head.keyword == "frontend") and not head.name.startswith("rosterd:"):
+            proxies.append(Proxy(head, _with_lines(inherited, section, number)))
     return proxies
+
+
+def _with_lines(inherited: tuple[ConfigLine, ...], section: SectionText, first: int) -> tuple[ConfigLine, ...]:
+    return (*inherited, *section.lines(first))
