@@ -113,6 +113,8 @@ class Report:
     full_disks: tuple[str, ...] = ()
     """The balancer's folders that are on a full disk."""
     stale_mounts: tuple[StaleMount, ...] = ()
+    own_name: str = ""
+    """The Serf name of the local agent; empty until it has responded."""
     settings_digest: str = ""
     changed_files: tuple[ChangedFile, ...] = ()
     requested_reloads: RequestedReloads = field(default_factory=RequestedReloads)

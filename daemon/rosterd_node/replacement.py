@@ -20,7 +20,7 @@ from rosterd_node.handover import StepError
 from rosterd_node.tags import BALANCER
 
 MEMBERS_WITHIN_S = 40.0
-"""Without a gossip key, an agent may take 30 s to dial the balancer."""
+"""The agent tries one seed at a time, and each silent one holds it for 10 s."""
 POLL_S = 0.5
 
 
@@ -39,7 +39,10 @@ def obstacles(environ: Mapping[str, str], running_key: str | None) -> list[str]:
             "without stable addresses, the new container would answer 503 until it has met the members: "
             f'if your servers keep their addresses, set {STABLE_ADDRESSES}: "true" in the Compose file'
         )
-    if (key := _key_at_start(environ)) == running_key:
+    key = _key_at_start(environ)
+    if key is None and not (environ.get("SERF_JOIN") or environ.get("SERF_JOIN_FILE")):
+        found.append("without a gossip key, the new container finds the members only through seeds: set SEEDS in .env")
+    if key == running_key:
         return found
     if key is None or running_key is None:
         found.append(

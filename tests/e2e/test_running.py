@@ -189,6 +189,7 @@ def add_balancers(reader, first, second, client):
         further.run(start)
         until(lambda: client.get(first.host.address, port=180).status == 200, "the second instance")
         first.run("docker compose exec balancer rosterd status --check")
+        assert sum(each["is_self"] for each in json.loads(first.rosterd("balancers --json"))["balancers"]) == 1
 
 
 def check_in_ci(reader, balancer, runner):

@@ -113,6 +113,7 @@ def test_file_that_is_right_gets_no_warning(warnings, case):
         ({"BACKEND": f"{OLD}\nuse-server old1 if METH_POST"}, [":14:", "use-server old1"]),
         ({"BACKEND": OLD, "template": FILE.replace(" check ", " ")}, ["differs", "lacks `check`"]),
         ({"BACKEND": f"{OLD} ssl verify none send-proxy-v2"}, [":12:", "lacks `ssl`, `send-proxy-v2`"]),
+        ({"BACKEND": f"{OLD} send-proxy\nserver old2 192.0.2.52:3000 check send-proxy-v2"}, ["no PROXY header"]),
         ({"BACKEND": f"{OLD} port 9200", "OPTIONS": "port 9201"}, ["lacks `port 9200`"]),
         ({"BACKEND": OLD, "OPTIONS": "send-proxy"}, ["has `send-proxy`"]),
         ({"BACKEND": f"default-server proto h2 send-proxy\n{OLD} no-send-proxy"}, ["has `send-proxy`,", "none"]),
@@ -208,3 +209,9 @@ def test_file_that_cannot_start_is_not_called_valid(check):
 @pytest.mark.parametrize("mode", ["http", "tcp"])
 def test_shipped_template_refuses_a_service_that_no_client_can_reach(warnings, mode):
     assert warnings(template=extending(), keys=f'[[services]]\nname = "b"\nmode = "{mode}"', code=3) == []
+
+
+def test_further_line_of_a_loop_is_no_old_line(warnings):
+    further = "\n    server {{ server.name }}-b {{ server.address }}:3001 check send-proxy weight 1"
+    cause, _effect = warnings(OPTIONS=further)
+    assert "a drain does not reach it" in cause

@@ -2,6 +2,7 @@
 
 import shutil
 import subprocess
+import sys
 
 from testbed.balancer import Balancer
 from testbed.receivers import webhook
@@ -52,3 +53,13 @@ def test_replaced_files_are_a_problem_until_they_are_mounted_again(tmp_path):
             balancer.restart_daemon()
             wait_header("third")
             assert stale_files(balancer) == set()
+
+
+def test_check_says_that_it_has_read_a_replaced_file(tmp_path):
+    with Balancer(tmp_path) as balancer:
+        balancer.write_settings()
+        name = balancer.template.name
+        prefix = with_mounts(f"cp {name} source; mount --bind source {name}; sed -i '' source", tmp_path)
+        command = (*prefix, sys.executable, "-m", "rosterd", "check", "--settings", balancer.daemon.settings_file)
+        done = subprocess.run(command, capture_output=True, text=True, check=True)
+        assert f"{balancer.template} is mounted alone" in done.stderr

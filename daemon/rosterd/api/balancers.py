@@ -100,8 +100,13 @@ def balancers_answer(
     return {
         "agree": not differences,
         "differences": differences,
-        "balancers": [_row(each, is_self=each.address == report.own_address) for each in found],
+        "balancers": [_row(each, is_self=_is_self(each, report)) for each in found],
     }
+
+
+def _is_self(balancer: _Asked, report: Report) -> bool:
+    """Two instances on one machine have the same address."""
+    return balancer.address == report.own_address and report.own_name in ("", balancer.name)
 
 
 def _lost(report: Report) -> Iterator[_Asked]:

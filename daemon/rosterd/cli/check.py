@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -37,6 +38,7 @@ from rosterd.haproxy_check import check_texts
 from rosterd.model import (
     Backend,
 )
+from rosterd.paths import override_files
 from rosterd.policy.candidates import ambiguous_ports
 from rosterd.proxy.config_text.proxies import proxies_in
 from rosterd.proxy.config_text.state_file import reads_server_state
@@ -44,6 +46,7 @@ from rosterd.serf.rpc import gossip_encryption
 from rosterd.services.routes import unintended_default
 from rosterd.settings import Settings, doubtful_values, ignored_variables
 from rosterd.settings.overridden_keys import overridden_keys
+from rosterd.system import mounts
 from rosterd.system.file_reader import FilesHang, read_within
 
 AGENT_WITHIN_S = 1.0
@@ -75,6 +78,8 @@ def check(settings_file: Path | None, child: RenderChild, *, is_strict: bool = F
     of_haproxy = check_texts(loaded.proxy, texts, revision.template.source, certificates.copies)
     with suppress(FilesHang):
         _warn(map(str, read_within(partial(overridden_keys, settings_file))))
+    with suppress(FilesHang, OSError):
+        _warn(read_within(partial(_stale_mounts, settings_file, loaded.proxy.template_file)))
     _warn(_settings_warnings(revision))
     _warn(certificate_warnings(loaded, certificates))
     _warn(_template_warnings(revision, texts[0]))
@@ -92,6 +97,16 @@ def check(settings_file: Path | None, child: RenderChild, *, is_strict: bool = F
 def _warn(warnings: Iterable[str]) -> None:
     for warning in warnings:
         click.echo(f"rosterd: warning: {warning}", err=True)
+
+
+def _stale_mounts(settings_file: Path | None, template_file: Path) -> list[str]:
+    """Return a warning for each file whose edit the check has not seen."""
+    edited = filter(None, (settings_file, *override_files(os.environ), template_file))
+    return [
+        f"{each.file} is mounted alone, and the host has replaced it, so this check has read the old file: "
+        "restart the container, and mount the file's folder instead of the file"
+        for each in mounts.MountedFiles().stale_among(edited, mounts.TABLE.read_bytes())
+    ]
 
 
 def _settings_warnings(revision: ConfigRevision) -> Iterator[str]:

@@ -74,7 +74,10 @@ def find_target(path: str, status: schema.Status, members: schema.Members) -> Ta
     away = {row["server"]: row["node"] for row in status["manual_notes"] if name in (row["server"], row["node"])}
     found = alive or held or away
     if not found:
-        raise NodeUnknown(f"this balancer has no server for {name!r}: `{advice.STATUS}` lists its servers")
+        raise NodeUnknown(
+            f"no member {name!r} has a server on this balancer: see `{advice.STATUS}`. For a `server` line of your "
+            "template, use `disable server` or `enable server` on HAProxy's socket"
+        )
     if len(found) > 1:
         raise NodeUnknown(f"{name!r} is the name of {len(found)} nodes; give one of these: {', '.join(sorted(found))}")
     ((serf_name, node),) = found.items()

@@ -213,7 +213,7 @@ def _weighted_by(service: ServiceSettings) -> str:
 
 def _of_service(service: _Service, first_lines: Iterable[int]) -> Iterator[BrokenRule]:
     if not service.sections:
-        remedy = "write `backend {{ service.name }}`, or `listen` for mode tcp"
+        remedy = f"write `backend {{{{ service.name }}}}` in a loop over the services, or else `backend {service.name}`"
         yield BrokenRule(f"service {service.name} has no section", remedy)
         return
     lines = _read(zip(first_lines, service.sections, strict=False)).servers

@@ -13,6 +13,7 @@ from rosterd.daemon.disk_watch import DiskWatch
 from rosterd.daemon.lifecycle import Part
 from rosterd.daemon.mount_watch import MountWatch
 from rosterd.daemon.notifications import Notifications
+from rosterd.escaping import shown_name
 from rosterd.reconcile.reconciler import Reconciler
 from rosterd.reconcile.watches.counter_feed import CounterFeed
 from rosterd.report import Report
@@ -85,6 +86,7 @@ class Control:
             blocked_udp=agent.snapshot.blocked_udp if agent.snapshot else None,
             full_disks=tuple(map(str, self.disks.full)),
             stale_mounts=self.mounts.stale,
+            own_name=shown_name(agent.snapshot.agent) if agent.snapshot and agent.snapshot.agent else "",
             message_error=self.notifications.error,
             limits=settings.policy,
             agent_since=agent.reachability.since,

@@ -51,10 +51,13 @@ def _resolved_servers(config: ParsedConfig) -> Iterator[Finding]:
 
 def _dependent_lines(before: ParsedConfig, after: ParsedConfig) -> Iterator[Finding]:
     added = {change.section: change.line for change in frame_changes(before, after) if change.is_added}
+    services = {service for service, _ in after.options.keys() - before.options.keys()}
     for section, line in added.items():
         keyword = line.partition(" ")[0]
         text = f"each join reloads HAProxy: a `{keyword}` line of {section} depends on which servers there are"
-        if keyword == "server" and section.startswith(("backend", "listen")):
+        if keyword == "server" and section.partition(" ")[2] in services:
+            text += ", and a drain does not reach it. Give that line a service of its own, with the same `match`"
+        elif keyword == "server" and section.startswith(("backend", "listen")):
             text += ". To avoid that, make this section a service too, with the same `match`"
         yield Finding(text, line)
     for service, backups in after.backups.items():

@@ -11,7 +11,8 @@ from rosterd.proxy.config_text.lines import ConfigLine
 from rosterd.services.servers import static_name
 from rosterd.settings import ServiceSettings
 
-_FLAGS = ("ssl", "send-proxy", "send-proxy-v2", "send-proxy-v2-ssl", "send-proxy-v2-ssl-cn")
+_PROXY_HEADERS = ("send-proxy", "send-proxy-v2", "send-proxy-v2-ssl", "send-proxy-v2-ssl-cn")
+_FLAGS = ("ssl", *_PROXY_HEADERS)
 _VALUES = ("proto", "alpn", "proxy-v2-options", "socks4")
 """These options decide what a server receives, and which it has to expect. The loop needs them, and no others."""
 
@@ -39,7 +40,11 @@ def _of_options(proxy: Proxy, old: Sequence[ConfigLine], member: ConfigLine) -> 
     of_old, of_loop = [_options(proxy, line) for line in old], _options(proxy, member)
     lacking = [text for keyword, text in of_old[0].items() if _is_lacking(keyword, of_old, of_loop)]
     if lacking:
-        yield f"it lacks {_listed(lacking)}, which each of them has: write that in the loop too"
+        also = ", with their `verify` or `ca-file`" if "ssl" in lacking else ""
+        yield f"it lacks {_listed(lacking)}, which each of them has: write that in the loop too{also}"
+    is_header_named = any(each in lacking for each in _PROXY_HEADERS)
+    if all(map(_sends_header, of_old)) and not _sends_header(of_loop) and not is_header_named:
+        yield "it sends no PROXY header, and each of them does: write their `send-proxy` or `send-proxy-v2` in the loop"
     surplus = [
         text
         for keyword, text in of_loop.items()
@@ -47,6 +52,10 @@ def _of_options(proxy: Proxy, old: Sequence[ConfigLine], member: ConfigLine) -> 
     ]
     if surplus:
         yield f"it has {_listed(surplus)}, which none of them has: leave that out, unless the members expect it"
+
+
+def _sends_header(options: dict[str, str]) -> bool:
+    return any(each in options for each in _PROXY_HEADERS)
 
 
 def _is_lacking(keyword: str, of_old: Sequence[dict[str, str]], of_loop: dict[str, str]) -> bool:
@@ -75,7 +84,7 @@ def _of_ports(proxy: Proxy, old: Sequence[ConfigLine], port: int, proxies: Seque
         has_offset = any(each.startswith(("+", "-")) for each in ports)
         if has_offset or _client_ports(proxy, proxies) - {str(port)}:
             yield (
-                f"they take their port from the client's connection, but each member gets all of it at port {port}: "
+                f"they take their port from the client's connection, but a member gets each connection at port {port}: "
                 "for each port, write a section and a service with that `port`"
             )
     elif len(ports) == 1 and (theirs := ports.pop()).isdecimal() and int(theirs) != port:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 
 from rosterd.config.review.proxies import Proxy
@@ -9,6 +10,7 @@ from rosterd.config.template_variables import SAMPLES
 from rosterd.proxy.config_text.lines import ConfigLine
 
 _MEMBERS = frozenset(each.name for each in SAMPLES)
+_AT_A_MEMBER = re.compile(rf"\[?(?:{'|'.join(re.escape(str(each.address)) for each in SAMPLES)})\]?(?::.*)?")
 
 
 def name_of(line: ConfigLine) -> str:
@@ -21,7 +23,9 @@ def members(proxy: Proxy) -> list[ConfigLine]:
 
 
 def fixed(proxy: Proxy) -> list[ConfigLine]:
-    return [line for line in proxy.all("server") if name_of(line) not in _MEMBERS]
+    """Return the lines that belong to no member. A loop may write further lines with a member's address."""
+    others = (line for line in proxy.all("server") if name_of(line) not in _MEMBERS)
+    return [line for line in others if not _AT_A_MEMBER.fullmatch(proxy.address_of(line))]
 
 
 def active(proxy: Proxy, servers: Iterable[ConfigLine]) -> list[ConfigLine]:

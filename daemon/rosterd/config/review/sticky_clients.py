@@ -51,7 +51,9 @@ def moving_clients(proxy: Proxy, service: ServiceSettings, version: Version) -> 
     if algorithm not in _HASHES or not service.match or is_by_address or is_id_by_address:
         return
     if version >= _HASH_KEY_SINCE:
-        remedy = "write `default-server hash-key addr-port` above its servers, or in the block `backend`"
+        remedy = (
+            "write `default-server hash-key addr-port` above its servers (in the shipped template: its block `backend`)"
+        )
     elif algorithm == "source":
         remedy = 'write `sticky = "source"` in the settings of this service'
     else:
