@@ -163,7 +163,8 @@ def test_local_commands_need_no_handler_on_the_node(tmp_path, servers):
         assert site.run("drain", "--local", "web7").returncode == 10
 
         two = site.join(servers[2], "web2")
-        assert site.run("maint", "--local", "web2").returncode == 0
+        lasting = site.run("maint", "--local", "web2")
+        assert (lasting.returncode, lasting.stderr) == (0, "")
         for node in (one, two):
             site.stop_agent(node)
         assert site.notes() == {"web1": "drain", "web2": "maint"}

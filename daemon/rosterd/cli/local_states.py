@@ -7,6 +7,7 @@ them. They are repeated until the daemon shows the state too, since a reload may
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -55,6 +56,11 @@ class Target:
 
     def __str__(self) -> str:
         return "/".join((self.node, *self.services))
+
+    @property
+    def is_renamed_at_each_start(self) -> bool:
+        """True for rosterd's own agents, whose Serf name is the node's with a random suffix."""
+        return bool(re.fullmatch(rf"{re.escape(self.node)}-[0-9a-f]{{6}}", self.name))
 
     def has(self, service: str, server: str) -> bool:
         return server == self.name and (not self.services or service in self.services)
@@ -152,7 +158,8 @@ class LocalCommand:
         self, settings_file: Path | None, response_s: float, wait_s: float, reason: str, *, as_json: bool
     ) -> None:
         self._settings_file, self._reason = settings_file, reason
-        self._show = print_json if as_json else partial(print_states, where="on this balancer")
+        in_words = partial(print_states, where="on this balancer", ready="has no manual state")  # a tag may keep it out
+        self._show = print_json if as_json else in_words
         self._within_s = response_s + MAX_FULL_POLL_S  # the daemon learns of the state by its next poll
         self._wait_s = wait_s
         self._agent, proxy = agent_of(settings_file), load_proxy(settings_file)
@@ -200,6 +207,9 @@ class LocalCommand:
                 refuse_unfit(target, status)
             elif weightless := _weightless_in(target, status):
                 show_line(f"{target.node} stays out of {weightless}, by its tags or its weight")
+        for target in targets:
+            if state is not AdminState.READY and target.is_renamed_at_each_start:
+                show_line(f"a restart of {target.node} or of its agent ends this state: without --local, it would last")
         rows = await self._converge(targets, state)
         await announce_act(self._agent, f"{state.value} --local {' '.join(names)}", self._reason)
         self._show({"state": state.value, "nodes": rows})

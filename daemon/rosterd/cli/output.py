@@ -213,9 +213,9 @@ def _about(server: ServerLine, indent: int, *, is_wide: bool) -> Line:
     return [(escaped(f"{first and f'{first}  ':<{indent}}{second}".rstrip()), "")]
 
 
-def print_states(answer: schema.States, where: str = "in the cluster") -> None:
+def print_states(answer: schema.States, where: str = "in the cluster", ready: str = "is ready") -> None:
     """Print the nodes that have the requested state; the command reports the others on standard error."""
-    does = {"ready": "is ready", "drain": "drains", "maint": "is in maintenance"}[answer["state"]]
+    does = {"ready": ready, "drain": "drains", "maint": "is in maintenance"}[answer["state"]]
     for row in answer["nodes"]:
         if row["done"]:
             path = "/".join((row["node"], *row["services"]))

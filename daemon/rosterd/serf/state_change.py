@@ -289,10 +289,9 @@ class StateChange:
             tag = asked.node.tags[0]
             why = f"says that it is done, but its tag `{tag}` is not seen here {within}: compare `{advice.MEMBERS}`"
         elif asked.received:
-            local = _local_command(self._state, asked.node.path)
             why = (
                 f"received the query but did not respond {within}: its agent has no handler for {QUERY}, or it failed; "
-                f"on one balancer alone: `{local}`"
+                f"{_without_handler(self._state, asked.node)}"
             )
         else:
             why = f"did not acknowledge the query {within}: {self._udp_remedy(asked.node.name)}"
@@ -307,15 +306,15 @@ class StateChange:
         )
 
 
-def _local_command(state: AdminState, path: str) -> advice.Command:
-    """Return the command that sets the state on one balancer, without the node."""
+def _without_handler(state: AdminState, node: Node) -> str:
+    """Return how to get the state without the node's handler. No manual state ends a tag."""
     match state:
         case AdminState.DRAIN:
-            return advice.rosterd("drain", "--local", path)
+            return f"on one balancer alone: `{advice.rosterd('drain', '--local', node.path)}`"
         case AdminState.MAINT:
-            return advice.rosterd("maint", "--local", path)
+            return f"on one balancer alone: `{advice.rosterd('maint', '--local', node.path)}`"
         case AdminState.READY:
-            return advice.rosterd("ready", "--local", path)
+            return f"on the node: `serf tags -delete {node.tags[0]}`"
 
 
 async def change_state(

@@ -98,7 +98,7 @@ async def test_error_for_a_node_without_a_handler_has_the_command_for_that_node(
     assert result.stdout == "web1 (web1-a1) is ready; as before\n"
     assert result.stderr == (
         "rosterd: web2 received the query but did not respond within 0.2 s: its agent has no handler for "
-        "rosterd-state, or it failed; on one balancer alone: `rosterd ready --local web2`; "
+        "rosterd-state, or it failed; on the node: `serf tags -delete state`; "
         "on the node itself: serf tags -delete state\n"
     )
 

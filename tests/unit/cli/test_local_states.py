@@ -1,0 +1,13 @@
+"""`--local` warns where a manual state will not outlast the node's agent."""
+
+import pytest
+
+from rosterd.cli.local_states import Target
+
+
+@pytest.mark.parametrize(
+    ("name", "node", "is_renamed"),
+    [("web1-563aea", "web1", True), ("web1", "web1", False), ("web1", "s1", False), ("web1-backup", "web1", False)],
+)
+def test_only_our_agents_take_a_new_name(name, node, is_renamed):
+    assert Target(name, node, ()).is_renamed_at_each_start == is_renamed
