@@ -289,10 +289,8 @@ class StateChange:
             tag = asked.node.tags[0]
             why = f"says that it is done, but its tag `{tag}` is not seen here {within}: compare `{advice.MEMBERS}`"
         elif asked.received:
-            why = (
-                f"received the query but did not respond {within}: its agent has no handler for {QUERY}, or it failed; "
-                f"{_without_handler(self._state, asked.node)}"
-            )
+            why = f"received the query but did not respond {within}: its agent has no handler for {QUERY}, or it failed"
+            why += _local_remedy(self._state, asked.node)
         else:
             why = f"did not acknowledge the query {within}: {self._udp_remedy(asked.node.name)}"
         return NotShown(asked.node, f"{asked.node} {why}")
@@ -306,15 +304,15 @@ class StateChange:
         )
 
 
-def _without_handler(state: AdminState, node: Node) -> str:
-    """Return how to get the state without the node's handler. No manual state ends a tag."""
+def _local_remedy(state: AdminState, node: Node) -> str:
+    """Return a clause with the command that needs no handler; empty for `ready`, which has to end a tag."""
     match state:
         case AdminState.DRAIN:
-            return f"on one balancer alone: `{advice.rosterd('drain', '--local', node.path)}`"
+            return f"; on one balancer alone: `{advice.rosterd('drain', '--local', node.path)}`"
         case AdminState.MAINT:
-            return f"on one balancer alone: `{advice.rosterd('maint', '--local', node.path)}`"
+            return f"; on one balancer alone: `{advice.rosterd('maint', '--local', node.path)}`"
         case AdminState.READY:
-            return f"on the node: `serf tags -delete {node.tags[0]}`"
+            return ""
 
 
 async def change_state(

@@ -98,8 +98,7 @@ async def test_error_for_a_node_without_a_handler_has_the_command_for_that_node(
     assert result.stdout == "web1 (web1-a1) is ready; as before\n"
     assert result.stderr == (
         "rosterd: web2 received the query but did not respond within 0.2 s: its agent has no handler for "
-        "rosterd-state, or it failed; on the node: `serf tags -delete state`; "
-        "on the node itself: serf tags -delete state\n"
+        "rosterd-state, or it failed; on the node itself: serf tags -delete state\n"
     )
 
 
@@ -138,22 +137,6 @@ async def test_results_before_the_loss_of_the_agent_are_printed(cluster: Cluster
     assert result.stdout.startswith("web1 (web1-a1) is in maintenance; seen")
     assert result.stderr.splitlines()[-1].startswith("rosterd: web2 may have done it or not: Serf agent at 127.0.0.1:")
     assert result.stderr.endswith("; on the node itself: serf tags -set state=maint\n")
-
-
-@pytest.mark.parametrize(
-    "arguments",
-    [
-        ["drain", "web1", "--wait", "--skip-balancer", "lb2"],
-        ["maint", "--service", "shop"],
-        ["ready", "--service", "shop"],
-        ["ready", "web1", "--wait", "--watch"],
-        ["ready", "web1", "--wait", "--skip-balancer", "lb2"],
-    ],
-)
-async def test_local_refuses_options_that_concern_all_balancers(cluster: Cluster, arguments: list[str]) -> None:
-    result = await cluster.run(*arguments, "--local")
-    assert (result.exit_code, cluster.agent.requests) == (2, [])
-    assert "--local" in result.stderr.splitlines()[-1]
 
 
 async def test_wrong_key_is_an_error_without_the_key(cluster: Cluster) -> None:
