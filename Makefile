@@ -10,6 +10,8 @@ export PYTHONDONTWRITEBYTECODE :=
 
 SOURCE := daemon webapp compose demo haproxy requirements tools
 PYTHON_SOURCES := $(SOURCE) setup.py testbed tests
+# Most scripts have no suffix.
+SHELL_SCRIPTS = $(shell grep -rlIE --exclude='*.py' --exclude='*.md' '^.(!.*\b(ba)?sh\b| shellcheck shell=)' $(SOURCE) .ci debian examples)
 
 # Runs a program that a person ends with Ctrl-C: it cleans up in its own time, and make adds no error of its own to that.
 # When make itself is ended, the program gets a signal to end too.
@@ -123,8 +125,10 @@ browser: options = $(B)
 test-all: ## Before a release: run every suite whole, on all versions and systems; takes hours, and needs root
 	@$(MAKE) --jobs=1 --keep-going lint docs $(filter-out unit,$(suites)) simulate matrix fresh soak PAIRS=all
 
-lint: ## Check style, format, the order of imports, and the types of the source
-	@compose/setup test
+# SC2016 takes each `$` in single quotes for a mistake, but the scripts pass such text to other programs.
+lint: ## Check style, format, the order of imports, the types of the source, and the shell scripts
+	@compose/setup lint
+	@shellcheck --external-sources --exclude=SC2016 $(SHELL_SCRIPTS)
 	@.venv/bin/ruff check $(PYTHON_SOURCES)
 	@.venv/bin/ruff format --check $(PYTHON_SOURCES)
 	@.venv/bin/lint-imports --no-cache --no-logo
