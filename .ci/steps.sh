@@ -10,7 +10,7 @@ esac
 exec </dev/null
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-mkdir "$work/logs"
+mkdir "$work"/{logs,failures}
 touch "$work"/{results,failed,beside}
 export CI=true PY_COLORS=0 PYTEST_ADDOPTS=--durations=15 DOCKER_CONFIG=$work/docker
 
@@ -27,6 +27,8 @@ step() { # NAME COMMAND...
     if ! (time "$@" 2>&1) 2>"$work/$name.time" | tee "$work/logs/$name"; then
         result=FAILED
         echo "$name" >>"$work/failed"
+        # Without repeats, pytest's short summary names the tests.
+        [ -s "$work/failures/$name" ] || grep -aE '^(FAILED|ERROR) ' "$work/logs/$name" >"$work/failures/$name" || true
     fi
     printf 'ci: %-10s %s: %s, whole machine %d s\n' "$name" "$result" "$(<"$work/$name.time")" \
         $(($(busy_seconds) - busy_before)) | tee -a "$work/results"
@@ -47,30 +49,38 @@ wait_for_all() {
     rm -f "$work"/beside.*
 }
 
-# Prints all times and reruns, and last pytest's summary of `make test`. Fails if a step has failed.
+# Prints all times and failed tests, and last pytest's summary of `make test`. Fails if a step has failed.
 report() {
     wait_for_all
     if $only_list; then return; fi
     echo "ci: all steps took $((SECONDS / 60)) min $((SECONDS % 60)) s"
     cat "$work/results"
-    echo 'ci: reruns, each of which is a test to mend:'
-    (cd "$work/logs" && grep -aHE '^RERUN |repeated, since at first' -- *) || echo none
+    echo 'ci: tests that have failed, each with its first failure:'
+    (cd "$work/failures" && grep -aHs '' -- *) || echo none
     grep -aE '^=+ .+ in [0-9.]+s( \([0-9:]+\))? =+$' "$work/logs/test" | tail -n 1
     [ ! -s "$work/failed" ]
 }
 
 # --- Ways to run a command ---------------------------------------------------------------------------------------------
 
-# For suites that send requests, where one stall of the machine fails a test.
-with_rerun() { # COMMAND...
-    PYTEST_ADDOPTS="$PYTEST_ADDOPTS --reruns 1 --rerun-show-tracebacks -raR" "$@"
+# For suites that send requests, where one stall of the machine fails a test. tests/repeats.py has the rule.
+with_repeats() { # COMMAND...
+    REPEATS_REPORT=$work/failures/$name "$@"
 }
 
-# The same for a command other than pytest.
-repeated_once() { # COMMAND...
-    "$@" && return
-    echo "RERUN $*"
-    "$@"
+# The same for a command other than pytest: after a failure, it has to pass three times.
+repeated_whole() { # COMMAND...
+    local outcome='failed, then passed 3 times' code=0
+    "$@" 2>&1 | tee "$work/$name.first" && return
+    if ! { "$@" && "$@" && "$@"; }; then
+        outcome='FAILED, and failed again'
+        code=1
+    fi
+    {
+        echo "$*: $outcome"
+        tail -n 20 "$work/$name.first" | sed 's/^/    /'
+    } >"$work/failures/$name"
+    return $code
 }
 
 # For work without deadlines, beside a suite that sends requests. The kernel divides CPU time among sessions first, so

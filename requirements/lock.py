@@ -10,6 +10,7 @@ One file for each place that something is deployed to, and one for each tool's n
 - `apps.lock`: the applications that `make apps` runs.
 - `bench.lock`: what `make bench` needs besides.
 - `docs.lock`: what `make docs` needs; it goes into an environment of its own.
+- `audit.lock`: the same for `make audit`.
 - `mutants.lock`: what `make mutants` needs besides.
 - `browser.lock`: what `make browser` needs besides, without dependencies: of one package only a script is used, and the
   other has none.
@@ -58,6 +59,7 @@ def requirements() -> dict[str, tuple[str, ...]]:
         "apps.lock": extra["apps"],
         "bench.lock": extra["bench"],
         "docs.lock": extra["docs"],
+        "audit.lock": extra["audit"],
         "mutants.lock": extra["mutants"],
         "matrix.lock": extra["matrix"],
         "browser.lock": extra["browser"],

@@ -13,6 +13,7 @@ from typing import TypeVar
 
 import pytest
 
+from tests import repeats
 from tests.distribution import FilesAndLongTests, long_ones_first
 from tests.forks import Forks
 from tests.shared_fixtures import SharedFixtures
@@ -40,6 +41,9 @@ def pytest_configure(config: pytest.Config) -> None:
     # hypothesis looks for the owner of its generator with gc.get_referrers, which skips what `pytest_collection` froze.
     config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed an object")
     config.pluginmanager.register(SharedFixtures())
+    # Removed from the environment, so that the workers and the repeats themselves repeat nothing.
+    if report_file := os.environ.pop(repeats.VARIABLE, ""):
+        config.pluginmanager.register(repeats.Repeats(Path(report_file).absolute()))
     uses_xdist = config.getoption("numprocesses", None) is not None or hasattr(config, "workerinput")
     is_overruled = uses_xdist or config.option.usepdb
     if config.option.forks > 0 and not is_overruled:

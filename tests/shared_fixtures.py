@@ -1,7 +1,7 @@
 """After a failed test, the fixtures that its module shares are made anew.
 
 A test that fails half-way may leave an agent killed or a file edited. The tests after it would then fail for no reason
-of their own, and so would its repetition in CI. No test may therefore depend on an earlier one.
+of their own. No test may therefore depend on an earlier one.
 """
 
 import pytest

@@ -102,8 +102,3 @@ def test_expected_failure_is_allowed_in_ci(tmp_path: Path) -> None:
 def test_failed_test_does_not_spoil_the_next_one(tmp_path: Path) -> None:
     result = run(tmp_path, {"test_suite.py": SPOILS_WHAT_IS_SHARED}, ci="")
     assert "1 failed, 2 passed" in result.stdout
-
-
-def test_repeated_test_begins_with_new_fixtures(tmp_path: Path) -> None:
-    result = run(tmp_path, {"test_suite.py": SPOILS_WHAT_IS_SHARED}, "-p", "rerunfailures", "--reruns=1", ci="true")
-    assert "3 passed, 1 rerun" in result.stdout

@@ -28,7 +28,7 @@ def run(folder, steps):
     return subprocess.run(command, cwd=folder, env=environ, capture_output=True, text=True, timeout=90, check=False)
 
 
-@pytest.mark.parametrize("step", ["step a", "beside step a", "step a with_rerun", "step a repeated_once"])
+@pytest.mark.parametrize("step", ["step a", "beside step a", "step a with_repeats", "step a repeated_whole"])
 @pytest.mark.parametrize(("command", "code"), [("true", 0), ("false", 1)])
 def test_failed_step_fails_the_run_and_stops_no_other(tmp_path, step, command, code):
     done = run(tmp_path, f"{step} {command}\nstep later touch later")
@@ -36,10 +36,20 @@ def test_failed_step_fails_the_run_and_stops_no_other(tmp_path, step, command, c
     assert (tmp_path / "later").exists()
 
 
-def test_reruns_are_allowed_for_one_step_and_named_at_the_end(tmp_path):
-    done = run(tmp_path, "step a with_rerun echo RERUN test_flaky\nstep b printenv PYTEST_ADDOPTS")
-    assert done.stdout.splitlines()[-2] == "a:RERUN test_flaky"
-    assert "--reruns" not in done.stdout
+def test_repeats_are_allowed_for_one_step_and_named_at_the_end(tmp_path):
+    steps = """
+    step a with_repeats sh -c 'echo test_racy >>"$REPEATS_REPORT"'
+    step b sh -c 'echo FAILED test_wrong $REPEATS_REPORT; exit 1'
+    """
+    assert run(tmp_path, steps).stdout.splitlines()[-3:] == ["a:test_racy", "b:FAILED test_wrong", SUMMARY]
+
+
+@pytest.mark.parametrize(("failing", "runs", "code"), [("1", 4, 0), ("1|2", 2, 1), ("1|4", 4, 1)])
+def test_failed_command_has_to_pass_three_times(tmp_path, failing, runs, code):
+    racy = f"echo >>runs; n=$(wc -l <runs); case $n in {failing}) echo lost in run $n; exit 1; esac"
+    done = run(tmp_path, f"beside step a repeated_whole sh -c '{racy}'")
+    assert (done.returncode, (tmp_path / "runs").read_text().count("\n")) == (code, runs)
+    assert done.stdout.splitlines()[-2:] == ["a:    lost in run 1", SUMMARY]
 
 
 @pytest.mark.skipif(not shutil.which("git"), reason="needs git")

@@ -56,6 +56,7 @@ def direct() -> list[tuple[str, Requirement]]:
         ("apps",): extras["apps"],
         ("bench",): extras["bench"],
         ("docs",): extras["docs"],
+        ("audit",): extras["audit"],
         ("mutants",): extras["mutants"],
         ("build",): "\n".join(build),
     }

@@ -2,8 +2,7 @@
 
 Each row fetches its programs and runs its suites one after the other, with a line for each. The table is printed at the
 end. Three rows run at the same time, which keeps two cores busy. The output of each suite is in
-`.run/matrix-logs/ROW/SUITE.log`, and the end of a failed one is printed. In CI, a failed suite is repeated once and
-marked in the table, because a single delay of the machine would fail the whole change otherwise.
+`.run/matrix-logs/ROW/SUITE.log`, and the end of a failed one is printed.
 
 Exit codes: 0 if everything passed; 1 if a suite failed or a version is not available; 2 for wrong usage; 130 if it was
 interrupted.
@@ -17,7 +16,6 @@ import os
 import shutil
 import signal
 import sys
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -28,7 +26,7 @@ from testbed.programs.packages import FetchFailedError
 from testbed.programs.versions import HAPROXY, SERF
 from testbed.versions import first_line
 from tools.matrix.options import Options, WrongUsage, options_of
-from tools.matrix.run import Programs, run_and_repeat, run_suite
+from tools.matrix.run import Programs, run_suite
 from tools.matrix.suites import NEW_SERF, Row, Suite
 from tools.matrix.table import Count, Result, as_json, problems_of, table_of
 
@@ -72,14 +70,14 @@ async def run_rows(options: Options, console: Console) -> list[Result]:
 
     async def in_turn(row: Row) -> Result:
         async with places:
-            return await run_row(row, console, one_demo, options.max_repeats)
+            return await run_row(row, console, one_demo)
 
     async with asyncio.TaskGroup() as tasks:
         running = [tasks.create_task(in_turn(row)) for row in options.rows]
     return [task.result() for task in running]
 
 
-async def run_row(row: Row, console: Console, one_demo: asyncio.Lock, max_repeats: int) -> Result:
+async def run_row(row: Row, console: Console, one_demo: asyncio.Lock) -> Result:
     """Fetch the programs of a row, and run its suites."""
     try:
         programs = await asyncio.to_thread(programs_of, row)
@@ -91,16 +89,14 @@ async def run_row(row: Row, console: Console, one_demo: asyncio.Lock, max_repeat
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
 
-    async def run_and_show(suite: Suite, folder: Path) -> Count:
+    async def run_and_show(suite: Suite) -> Count:
         count = await run_suite(suite, programs, folder, one_demo)
         console.print(f"{row.name} ({version}): {suite.name}: {count}, {count.seconds:.0f} s", markup=False)
         if not count.ok:
             _show_end(folder / f"{suite.name}.log", console)
         return count
 
-    counts = {
-        suite.name: await run_and_repeat(partial(run_and_show, suite), folder, max_repeats) for suite in row.suites
-    }
+    counts = {suite.name: await run_and_show(suite) for suite in row.suites}
     return Result(row, version, counts)
 
 

@@ -5,7 +5,6 @@
 | `VERSIONS` | rows, such as `2.6 3.4 3.0+serf-0.10.1`; default all |
 | `SUITES` | suites, such as `contract demo`; default all |
 | `MATRIX_REPORT` | a file for the counts as JSON |
-| `CI` | `true`: a suite that fails is repeated once |
 """
 
 from __future__ import annotations
@@ -26,10 +25,9 @@ class WrongUsage(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """The rows to run with their suites, the number of repetitions of a failed suite, and the file for the results."""
+    """The rows to run with their suites, and the file for the results."""
 
     rows: tuple[Row, ...]
-    max_repeats: int
     report: Path | None
 
 
@@ -50,7 +48,7 @@ def options_of(environ: Mapping[str, str], rows: Sequence[Row]) -> Options:
         bare = ", ".join(row.name for row in kept if not row.suites)
         raise WrongUsage(f"SUITES={environ.get('SUITES', '')}: none of them is run on {bare}")
     report = environ.get("MATRIX_REPORT", "")
-    return Options(tuple(kept), int(environ.get("CI") == "true"), Path(report) if report else None)
+    return Options(tuple(kept), Path(report) if report else None)
 
 
 def _chosen(environ: Mapping[str, str], variable: str, known: Sequence[str]) -> Sequence[str]:

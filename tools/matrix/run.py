@@ -25,11 +25,12 @@ from testbed.programs.versions import haproxy_branch
 from tools.matrix.table import Count
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping, Sequence
+    from collections.abc import Mapping, Sequence
 
     from tools.matrix.suites import Suite
 
 SUITE_S: Final = 1200.0
+_TIMED_OUT: Final = Count(problem=f"no end after {SUITE_S:g} s")
 _END_S: Final = 60.0
 _LOOK_AGAIN_S: Final = 0.1
 _PYTEST: Final = (sys.executable, "-m", "pytest", "-n", "2", "--dist", "loadfile", "-p", "no:cacheprovider")
@@ -68,39 +69,31 @@ async def run_suite(suite: Suite, programs: Programs, folder: Path, one_demo: as
         return replace(count, seconds=round(time.monotonic() - began, 1))
 
 
-async def run_and_repeat(run: Callable[[Path], Awaitable[Count]], folder: Path, max_repeats: int) -> Count:
-    """Run a suite, and repeat it while it fails, each time in the directory `repeated` of the last run.
-
-    A suite that has timed out is not repeated, because it would take as long again.
-    """
-    count = await run(folder)
-    if count.ok or not max_repeats or count.seconds >= SUITE_S:
-        return count
-    repeated = folder / "repeated"
-    repeated.mkdir()
-    return (await run_and_repeat(run, repeated, max_repeats - 1)).after(count)
-
-
 async def _run_pytest(suite: Suite, programs: Programs, folder: Path) -> Count:
     report = folder / f"{suite.name}.xml"
     command = [*_PYTEST, f"--junitxml={report}", *suite.paths]
-    problem = await _run(command, programs.environ(os.environ), folder / f"{suite.name}.log")
-    if problem or not report.exists():
-        return Count(problem=problem or "pytest ended without a report")
-    return count_of_junit(report.read_text(encoding="utf-8"))
+    code = await _run(command, programs.environ(os.environ), folder / f"{suite.name}.log")
+    if code is None:
+        return _TIMED_OUT
+    if not report.exists():
+        return Count(problem="pytest ended without a report")
+    count = count_of_junit(report.read_text(encoding="utf-8"))
+    # The report has only first results. pytest succeeds despite a failure if the repeats of CI have passed.
+    return count.excused() if code == 0 else count
 
 
 async def _run_demo(suite: Suite, programs: Programs, folder: Path) -> Count:
     report = folder / f"{suite.name}.json"
     environ = programs.environ(os.environ) | {"DEMO": "local", "DEMO_REPORT": str(report)}
-    problem = await _run(_DEMO, environ, folder / f"{suite.name}.log")
-    if problem or not report.exists():
-        return Count(problem=problem or "the demo ended without a report")
+    if await _run(_DEMO, environ, folder / f"{suite.name}.log") is None:
+        return _TIMED_OUT
+    if not report.exists():
+        return Count(problem="the demo ended without a report")
     return count_of_demo(json.loads(report.read_text(encoding="utf-8")), programs)
 
 
-async def _run(command: Sequence[str], environ: Mapping[str, str], log: Path) -> str:
-    """Run a program with its output in a file. Return the reason if it was stopped, or an empty text."""
+async def _run(command: Sequence[str], environ: Mapping[str, str], log: Path) -> int | None:
+    """Run a program with its output in a file. Return its exit code, or None if it has timed out."""
     with log.open("wb") as output:
         process = await asyncio.create_subprocess_exec(
             *command,
@@ -113,12 +106,11 @@ async def _run(command: Sequence[str], environ: Mapping[str, str], log: Path) ->
         )
     try:
         async with asyncio.timeout(SUITE_S):
-            await process.wait()
+            return await process.wait()
     except TimeoutError:
-        return f"no end after {SUITE_S:g} s"
+        return None
     finally:
         await _end(process)
-    return ""
 
 
 async def _end(process: asyncio.subprocess.Process) -> None:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 class Count:
     """The result of a suite with one version. A `problem` is a reason for which it could not run properly.
 
-    `first_failure` is the reason for a repetition, or empty if there was none.
+    The `repeated` tests have failed at first, and then passed alone.
     """
 
     passed: int = 0
@@ -26,7 +26,7 @@ class Count:
     skipped: int = 0
     seconds: float = 0.0
     problem: str = ""
-    first_failure: str = ""
+    repeated: int = 0
 
     @property
     def ok(self) -> bool:
@@ -40,15 +40,15 @@ class Count:
             return ""
         return self.problem or (f"{self.failed} failed" if self.failed else "nothing was run")
 
-    def after(self, first: Count) -> Count:
-        """Return this count as the result of a repetition after the failed run `first`."""
-        return replace(self, first_failure=first.failure)
+    def excused(self) -> Count:
+        """Return this count after its failed tests have passed their repeats."""
+        return replace(self, failed=0, repeated=self.failed)
 
     def __str__(self) -> str:
         skipped = f", {self.skipped} skipped" if self.skipped else ""
-        repeated = ", repeated" if self.first_failure else ""
+        repeated = f", {self.repeated} repeated" if self.repeated else ""
         if self.problem and not self.passed + self.failed:
-            return f"FAILED{repeated}"
+            return "FAILED"
         failed = "" if self.ok else f", {self.failed} FAILED"
         return f"{self.passed} passed{failed}{skipped}{repeated}"
 
@@ -81,13 +81,12 @@ def table_of(results: Sequence[Result]) -> Table:
 
 
 def problems_of(results: Sequence[Result]) -> list[str]:
-    """Return a line for each failure and for each repetition."""
+    """Return a line for each failure."""
     return [
-        f"{result.row.name}, {name}: {problem}"
+        f"{result.row.name}, {name}: {count.failure}"
         for result in results
         for name, count in result.counts.items()
-        for problem in (count.first_failure and f"repeated, since at first: {count.first_failure}", count.failure)
-        if problem
+        if not count.ok
     ]
 
 

@@ -5,7 +5,6 @@ A suite without an executed test, or with another version, fails.
 
 from __future__ import annotations
 
-import asyncio
 import io
 import os
 from pathlib import Path
@@ -15,7 +14,7 @@ import pytest
 from rich.console import Console
 
 from tools.matrix.options import WrongUsage, options_of
-from tools.matrix.run import SUITE_S, Programs, count_of_demo, count_of_junit, run_and_repeat
+from tools.matrix.run import Programs, count_of_demo, count_of_junit
 from tools.matrix.suites import NEW_SERF, Row, Suite
 from tools.matrix.table import Count, Result, as_json, problems_of, table_of
 
@@ -67,59 +66,9 @@ def test_row_without_one_of_its_suites_has_failed() -> None:
     assert Result(ROW, "3.4.7-1", {"contract": GOOD, "demo": GOOD}).ok
 
 
-def counts_in_turn(counts: list[Count], tmp_path: Path, max_repeats: int) -> tuple[Count, list[str]]:
-    """Run a suite that returns these counts one after the other.
-
-    Return the final count and the directories of the runs.
-    """
-    folders: list[Path] = []
-
-    async def run(folder: Path) -> Count:
-        folders.append(folder)
-        return counts[len(folders) - 1]
-
-    count = asyncio.run(run_and_repeat(run, tmp_path, max_repeats))
-    assert all(folder.is_dir() for folder in folders)
-    return count, [folder.relative_to(tmp_path).as_posix() for folder in folders]
-
-
-def test_suite_that_passes_when_repeated_has_passed_with_a_note(tmp_path: Path) -> None:
-    """The table and the last lines show that the suite is unstable."""
-    failed = Count(passed=8, failed=1, problem="the demo did not hold")
-    count, folders = counts_in_turn([failed, GOOD], tmp_path, max_repeats=1)
-    assert folders == [".", "repeated"]
-    assert (count.ok, str(count)) == (True, "9 passed, repeated")
-    result = Result(ROW, "3.4.7-1", {"contract": GOOD, "demo": count})
-    assert result.ok
-    assert problems_of([result]) == ["3.4, demo: repeated, since at first: the demo did not hold"]
-
-
-def test_suite_that_fails_twice_has_failed(tmp_path: Path) -> None:
-    """Both reasons are reported."""
-    count, folders = counts_in_turn([Count(passed=7, failed=2), Count(passed=8, failed=1)], tmp_path, max_repeats=1)
-    assert (len(folders), count.ok, str(count)) == (2, False, "8 passed, 1 FAILED, repeated")
-    assert problems_of([Result(ROW, "3.4.7-1", {"demo": count})]) == [
-        "3.4, demo: repeated, since at first: 2 failed",
-        "3.4, demo: 1 failed",
-    ]
-
-
-@pytest.mark.parametrize(
-    ("count", "max_repeats"),
-    [
-        pytest.param(GOOD, 1, id="passed"),
-        pytest.param(Count(passed=8, failed=1), 0, id="not in CI"),
-        pytest.param(Count(seconds=SUITE_S, problem="no end after 1200 s"), 1, id="a second time would take as long"),
-    ],
-)
-def test_suite_is_not_repeated_in_other_cases(count: Count, max_repeats: int, tmp_path: Path) -> None:
-    """Only a suite that fails in CI before its timeout is repeated."""
-    assert counts_in_turn([count], tmp_path, max_repeats) == (count, ["."])
-
-
-def test_failed_suites_are_repeated_in_ci_only() -> None:
-    """A developer should notice an unstable suite at once."""
-    assert (options_of({"CI": "true"}, ROWS).max_repeats, options_of({}, ROWS).max_repeats) == (1, 0)
+def test_table_shows_the_tests_that_have_passed_only_when_repeated() -> None:
+    count = Count(passed=8, failed=1).excused()
+    assert (count.ok, str(count)) == (True, "8 passed, 1 repeated")
 
 
 def report(**changes: object) -> dict[str, Any]:
