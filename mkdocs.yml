@@ -31,6 +31,7 @@ nav:
       - Quick starts: README.md
       - Contents: docs/README.md
       - Concepts: docs/guide/concepts.md
+      - Alerts: docs/guide/alerts.md
       - Troubleshooting: docs/guide/troubleshooting.md
   - HAProxy follows your Serf cluster:
       - Tutorial: docs/guide/tutorial.md

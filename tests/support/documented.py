@@ -147,7 +147,6 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "curl -H 'Host: blog.example.org' http://web1/",
         "curl -u ada https://wiki.example.org/",
         "rosterctl acme retry",
-        "rosterctl notify --test",
         "docker exec rosterd-balancer rosterd balancers",
         "docker exec rosterd-balancer rosterd check",
         "rosterctl explain http://blog.example.org/",

@@ -10,7 +10,7 @@ from rosterd.values import FilePath, Seconds, Section
 
 
 class NotifySettings(Section):
-    """[Messages](../guide/monitoring.md#alerts) about problems, by mail, chat or push, and a heartbeat."""
+    """[Messages](../guide/alerts.md) about problems, by mail, chat or push, and a heartbeat."""
 
     urls: tuple[SecretStr, ...] = Field((), description="The receivers, as URLs of Apprise. They are never shown")
     urls_file: FilePath | None = Field(None, description="A file with one such URL on each line, instead of `urls`")
