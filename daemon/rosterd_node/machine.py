@@ -5,13 +5,13 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import shutil
 import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rosterd_node.agent_settings import keys_of
 from rosterd_node.console import NotDoneError
+from rosterd_node.files import write_durably
 from rosterd_node.local_agent import LocalAgent
 from rosterd_node.membership import (
     KEYRING,
@@ -78,17 +78,10 @@ def write(files: Iterable[File]) -> None:
     """Write each file whole; those in the agent's directory are for its user alone."""
     for file in files:
         file.path.parent.mkdir(parents=True, exist_ok=True)
-        candidate = file.path.with_name(file.path.name + ".new")
-        candidate.unlink(missing_ok=True)
-        descriptor = os.open(candidate, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-        with os.fdopen(descriptor, "w", encoding="utf-8") as opened:
-            opened.write(file.text)
-            # By the descriptor: the agent's user could put a link to another file in the place of the name.
-            if file.path.parent == STATE:
-                shutil.chown(descriptor, USER, USER)
-            else:
-                os.fchmod(descriptor, 0o644)
-        candidate.replace(file.path)
+        if file.path.parent == STATE:
+            write_durably(file.path, file.text, owner=USER)
+        else:
+            write_durably(file.path, file.text, is_public=True)
 
 
 def require_no_other_agent() -> None:

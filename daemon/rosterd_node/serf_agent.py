@@ -41,6 +41,7 @@ from rosterd_node import log_relay, memory_file, serf_snapshot, state_handler
 from rosterd_node.agent_settings import GOSSIP_PORT, AgentSettings, AgentSettingsError, read_settings
 from rosterd_node.declaration import PROTECTED, PROTECTIONS, with_protected_mark
 from rosterd_node.endpoints import join_endpoint, split_endpoint
+from rosterd_node.files import write_durably
 from rosterd_node.sites import further_sites, split_tag
 from rosterd_node.tags import BALANCER, MAX_BYTES, TagError, encoded_size, fitting, require_room
 
@@ -212,12 +213,7 @@ def remembered_tags(path: Path) -> dict[str, str]:
 
 def write_private(path: Path, content: object) -> None:
     """Write JSON completely or not at all. Only its owner can read it."""
-    candidate = path.with_name(path.name + ".new")
-    candidate.unlink(missing_ok=True)
-    descriptor = os.open(candidate, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-    with os.fdopen(descriptor, "w", encoding="utf-8") as file:
-        json.dump(content, file, indent=1)
-    candidate.replace(path)
+    write_durably(path, json.dumps(content, indent=1))
 
 
 def write_agent_files(run: Path, config: Mapping[str, object], tags: Mapping[str, str]) -> Path:

@@ -10,6 +10,7 @@ import sys
 from typing import TYPE_CHECKING
 
 from rosterd_node.endpoints import is_address, split_endpoint
+from rosterd_node.files import write_durably
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -52,11 +53,9 @@ def read(path: Path) -> dict[str, str]:
 
 def renew(path: Path, members: Mapping[str, str]) -> bool:
     """Start a snapshot that carries these members over. Return False if that fails, since Serf would not start."""
-    candidate = path.with_name(f"{path.name}.new")
     lines = [f"{CARRIED_OVER}: {name} {endpoint}\n" for name, endpoint in members.items()]
     try:
-        candidate.write_text("".join(lines), encoding="utf-8")
-        candidate.replace(path)
+        write_durably(path, "".join(lines))
     except OSError as error:
         sys.stderr.write(
             f"serf agent: cannot write {path} ({error.strerror}), so the next start will not know today's members: "

@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, NamedTuple
 
+from rosterd_node.files import write_durably
 from rosterd_node.hosts import config
 
 if TYPE_CHECKING:
@@ -45,4 +46,4 @@ def last_used(own: str, path: Path = config.ADDRESS_NOTE) -> str:
 def write_note(note: AddressNote, path: Path = config.ADDRESS_NOTE) -> None:
     if read_note(path) != note:
         with contextlib.suppress(OSError):  # a full disk must not keep a host from starting
-            config.write_durably(path, f"{note.own} {note.in_use}\n{note.problem}\n")
+            write_durably(path, f"{note.own} {note.in_use}\n{note.problem}\n")

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-import os
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rosterd_node import advice
 from rosterd_node.agent_settings import keys_of
+from rosterd_node.files import write_durably
 from rosterd_node.hosts import twins
 
 if TYPE_CHECKING:
@@ -109,18 +109,3 @@ def read_stored(path: Path) -> dict[str, Any] | None:
 
 def store(path: Path, content: dict[str, Any]) -> None:
     write_durably(path, json.dumps({"version": VERSION, **content}, indent=1))
-
-
-def write_durably(path: Path, text: str) -> None:
-    """Replace a file, so that it has the new text also after a power loss. Only its owner can read it."""
-    candidate = path.with_name(f".{path.name}.new")
-    with os.fdopen(os.open(candidate, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w", encoding="utf-8") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
-    candidate.replace(path)
-    folder = os.open(path.parent, os.O_RDONLY)
-    try:
-        os.fsync(folder)
-    finally:
-        os.close(folder)

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING
 from rosterd_node import advice, join_token
 from rosterd_node.agent_settings import keys_of
 from rosterd_node.endpoints import join_endpoint, split_endpoint
+from rosterd_node.files import write_durably
 from rosterd_node.hosts import admit, agent_client, config, firewall, readers, twins
 from rosterd_node.hosts.address import peer_addresses
 from rosterd_node.hosts.address_note import last_used
@@ -75,8 +76,8 @@ def _create(wanted: HostConfig, key: str) -> None:
         keys_of(keyring)
     except ValueError:
         raise HostError("the token has no valid key: copy the whole word") from None
-    config.write_durably(config.KEYRING, keyring)
-    config.write_durably(config.KEY, key)
+    write_durably(config.KEYRING, keyring)
+    write_durably(config.KEY, key)
     replace(wanted, name=name, address=address, ipv6=wanted.ipv6 and has_outer_ipv6()).write()
 
 

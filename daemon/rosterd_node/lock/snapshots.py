@@ -21,7 +21,7 @@ import time
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING
 
-from rosterd_node.hosts.config import write_durably
+from rosterd_node.files import write_durably
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, TextIO
 
 import docker
 
-from rosterd_node.hosts.config import write_durably
+from rosterd_node.files import write_durably
 from rosterd_node.lock import protocol
 from rosterd_node.lock.copier import Copier, HalfRestored
 from rosterd_node.lock.log_keeper import LogKeeper

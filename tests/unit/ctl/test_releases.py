@@ -166,9 +166,9 @@ def test_a_cancelled_job_switches_back_before_it_is_killed(world):
 
 
 def test_a_host_that_cannot_record_the_release_is_named(world):
-    world.web2.docker.path_of("/var/lib/rosterctl/projects/shop/.ledger.json.new").symlink_to("/dev/full")
+    world.web2.docker.path_of("/var/lib/rosterctl/projects/shop/.ledger.json.new").mkdir()
     world.build()
-    ends(world.deploy(), 1, "web2", "No space left")
+    ends(world.deploy(), 1, "web2", "Is a directory")
     assert world.served() == {"app1"}
 
 
