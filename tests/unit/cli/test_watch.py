@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 
 import pytest
 
+from rosterd.cli.rolling import watch
 from rosterd.cli.rolling.watch import IDLE_S, LIMIT_S, QUIET_S, Seen
+from rosterd.errors import SerfError
 from rosterd.model.counters import Sample
 from rosterd.releases.comparison import Comparison
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
+from rosterd.serf.node_names import Node
+from rosterd.serf.server_use_query import refusal_of
 from rosterd.serf.watch_query import Counted, Figures, answer_of, asked_in, counted_in, payloads_for
 
 
@@ -67,3 +72,37 @@ def test_response_is_whole_or_a_reason() -> None:
     assert isinstance(counted_in(answer_of(Counted("c", {f"shop{n}": figures for n in range(99)}))), str)
     for row in [1, 2, 0, 0, 0, 0], [1, 0, 1, 0, 1, float("nan")], [1, 0, 1, 0, 2, 0], [1], None:
         assert isinstance(counted_in(json.dumps({"count": "c", "services": {"shop": row}}).encode()), str)
+
+
+LOST: dict[str, bytes] = {}
+COUNTED = {"lb1": answer_of(Counted("a", {"shop": Figures(0, 0, 0, 0, 0, 0.0, 0, 0)}))}
+
+
+@pytest.mark.parametrize(
+    ("status", "responses", "verdict"),
+    [
+        pytest.param("alive", [LOST, COUNTED], "too_little_traffic", id="one query is lost"),
+        pytest.param("alive", [LOST, LOST], "unknown", id="silent"),
+        pytest.param("alive", [SerfError("gone"), SerfError("gone")], "unknown", id="no agent"),
+        pytest.param("alive", [{"lb1": refusal_of("it is starting")}], "unknown", id="refusal"),
+        pytest.param("failed", [], "unknown", id="failed"),
+    ],
+)
+async def test_short_watch_asks_twice_before_it_calls_a_balancer_silent(monkeypatch, status, responses, verdict):
+    left = list(responses)
+
+    async def ask_balancers(*_):
+        response = left.pop(0) if left else await asyncio.Future()
+        if isinstance(response, SerfError):
+            raise response
+        return response
+
+    async def balancers():
+        return [Node("lb1", "lb1", status, "ready")]
+
+    monkeypatch.setattr(watch, "ask_balancers", ask_balancers)
+    monkeypatch.setattr(watch, "RESPONSE_S", 0.05)
+    monkeypatch.setattr(watch, "INTERVAL_S", 0.01)
+    async with asyncio.timeout(30):
+        seen = await watch.Watch(("127.0.0.1", 0), None, balancers, (), limit_s=0.001).run(["web1"])
+    assert (seen.verdict, left) == (verdict, [])

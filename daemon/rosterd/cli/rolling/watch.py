@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import math
 import secrets
+from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import cycle
@@ -33,6 +34,8 @@ INTERVAL_S: Final = 0.2
 RESPONSE_S: Final = 2.0
 MAX_PAUSE_S: Final = 8.0
 SILENT_AFTER_S: Final = 5.0
+SILENT_AFTER_QUERIES: Final = 2
+"""Gossip loses a query now and then, so a single one says nothing about a balancer."""
 
 UNKNOWN: Final = "unknown"
 SILENT: Final = "it does not respond: its rosterd is stopped, or older than 0.3.0"
@@ -134,6 +137,8 @@ class Watch:
     _counts: dict[tuple[str, str], Counted] = field(default_factory=dict)
     _counted_at: dict[str, float] = field(default_factory=dict)
     _refusals: dict[str, str] = field(default_factory=dict)
+    _unanswered: Counter[str] = field(default_factory=Counter)
+    """For each balancer, the queries since its last response."""
     _news: asyncio.Event = field(default_factory=asyncio.Event)
 
     async def run(self, names: Sequence[str], serving: asyncio.Event | None = None) -> Seen:
@@ -145,8 +150,10 @@ class Watch:
             while True:
                 if serving is None or serving.is_set():
                     began_at = min(began_at, clock())
-                seen = self._seen(clock())
-                if seen.is_worse or (began_at <= clock() and seen.is_final(clock() - began_at, self.limit_s)):
+                now = clock()
+                seen = self._seen(now)
+                is_final = began_at <= now and seen.is_final(now - began_at, self.limit_s)
+                if seen.is_worse or (is_final and not self._awaits_response(now)):
                     return replace(seen, is_over=True)
                 if asking.done():
                     asking.result()
@@ -157,6 +164,11 @@ class Watch:
         finally:
             asking.cancel()
             await asyncio.wait([asking])
+
+    def _awaits_response(self, now: float) -> bool:
+        """Return whether a balancer may be missing only because a query was lost."""
+        silent = (each.name for each in self._missing(now) if each.is_alive and each.name not in self._refusals)
+        return any(self._unanswered[name] < SILENT_AFTER_QUERIES for name in silent)
 
     async def _keep_asking(self, names: Sequence[str]) -> None:
         payloads, asked = tuple(payloads_for(secrets.token_hex(6), names)), set[str]()
@@ -177,6 +189,7 @@ class Watch:
         """
         pause_s = 0.0
         for payload in cycle(payloads):
+            found: Mapping[str, bytes] = {}
             with contextlib.suppress(SerfError):  # the agent may be restarting; silence shows in the verdict
                 found = await ask_balancers(self.address, self.auth_key, QUERY, payload, [name], RESPONSE_S)
                 if name in found:
@@ -184,6 +197,7 @@ class Watch:
                     pause_s /= 2
                 else:
                     pause_s = min(MAX_PAUSE_S, 2 * pause_s + RESPONSE_S)
+            self._unanswered[name] = 0 if name in found else self._unanswered[name] + 1
             interval_s = INTERVAL_S * max(1, len(self._known) / 2)  # each query is gossiped to all members
             await asyncio.sleep(max(interval_s, pause_s))
 
@@ -196,13 +210,14 @@ class Watch:
         self._counted_at[sender] = asyncio.get_running_loop().time()
         self._news.set()
 
+    def _missing(self, now: float) -> Iterator[Node]:
+        for each in self._known:
+            is_overdue = now > self._counted_at.get(each.name, -math.inf) + SILENT_AFTER_S
+            if is_overdue and {each.node, each.name}.isdisjoint(self.skipped):
+                yield each
+
     def _seen(self, now: float) -> Seen:
-        missing = {
-            each.node: self._refusals.get(each.name, SILENT)
-            for each in self._known
-            if now > self._counted_at.get(each.name, -math.inf) + SILENT_AFTER_S
-            and {each.node, each.name}.isdisjoint(self.skipped)
-        }
+        missing = {each.node: self._refusals.get(each.name, SILENT) for each in self._missing(now)}
         return Seen(comparisons_in(self._counts.values()), missing, self.tests)
 
 
