@@ -83,6 +83,7 @@ def test_users_may_be_sent_to_the_login_but_not_to_an_installer(cluster):
     """No stranger has come, so the balancer has to find the login itself."""
     with_login = {"stranger GET /(bills|stats|history).*": "http://shop/login?next=x"}
     [balancer], site = cluster(replicas=1, statuses=with_login)
+    site.removed_members_leave = False  # the next deploy may begin before the rejected version has left
 
     def browse():
         return {ask(balancer, f"GET {path}", Cookie="s=1").status for path in ("/bills", "/stats", "/history/4711")}

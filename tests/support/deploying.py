@@ -42,6 +42,7 @@ class Site:
     balancer: Balancer
     tags: Mapping[str, str] = field(default_factory=dict)
     containers: dict[str, WebNode] = field(default_factory=dict)
+    removed_members_leave: bool = True
     _numbers: Iterator[int] = field(default_factory=lambda: count(1))
 
     def start(self, version: str, statuses: Mapping[str, int] | None = None, number: int = 0, **tags: str) -> WebNode:
@@ -56,7 +57,8 @@ class Site:
 
     def remove(self, container: str) -> None:
         node = self.containers.pop(container)
-        node.agent.interrupt()
+        if self.removed_members_leave:
+            node.agent.interrupt()
         node.server.kill()
 
     def report(self) -> list[str]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
@@ -100,6 +100,8 @@ class DeployWatch:
     heard_at: float
     services: frozenset[str] = frozenset()
     present_before: frozenset[str] = frozenset()
+    removed_before: frozenset[ServerKey] = frozenset()
+    """The servers that earlier deploys have removed. Their members may not have left yet."""
     steering: Steering = NO_STEERING
     seats: Mapping[str, Sequence[Seat]] = field(default_factory=dict)
     evidence: dict[str, Evidence] = field(default_factory=dict)
@@ -142,6 +144,11 @@ class DeployWatch:
     def is_unvisited(self) -> bool:
         """A client takes the site's data back on the strength of this."""
         return self._has_held and not self.may_have_visits
+
+    @property
+    def removed(self) -> Collection[ServerKey]:
+        """The servers whose containers this deploy has removed, once it is over."""
+        return self._removed.keys()
 
     def is_abandoned(self, now: float) -> bool:
         return not self.switch.holder or now >= self.heard_at + LEASE_S
@@ -353,11 +360,12 @@ class DeployWatch:
                 self._resumed_at = None
 
     def _history(self, service: str, reading: Reading, usual: Usual, history: History) -> Evidence:
-        """The old servers are not always named yet, so those that were there before stand for them."""
-        keys = *self._keys(service, Side.OLD), *self._keys(service, Side.OTHER)
+        """Return what the old version has done before this deploy."""
+        seats = [seat for seat in self.seats[service] if self._stands_for_old(service, seat)]
+        keys = [(service, seat.name) for seat in seats]
         lifetime = total(reading.counters[key].since(Counters()) for key in keys if key in reading.counters)
         evidence = Evidence(baseline_of(usual.sample, lifetime), usual)
-        old = history.with_earlier_runs(service, self._ids(service, Side.OLD) | self._ids(service, Side.OTHER))
+        old = history.with_earlier_runs(service, {seat.server.id for seat in seats if seat.server})
         tables = list(reading.tables.values())
         if self.switch.is_in_place:  # the table TRIAL has the gaps and the failed versions of earlier ones
             old |= history.with_earlier_runs(service, self._ids(service, Side.NEW))
@@ -365,6 +373,16 @@ class DeployWatch:
         for table in tables:
             evidence.note_old(NOTHING, _of_service(table, service), old)
         return evidence
+
+    def _stands_for_old(self, service: str, seat: Seat) -> bool:
+        """Return whether a server's past is that of the old version.
+
+        The old servers are not always named yet, so the others count too. But the faults of a version that has just
+        been rejected would excuse the same faults in the next one.
+        """
+        if seat.side is Side.OTHER:
+            return (service, seat.name) not in self.removed_before
+        return seat.side is Side.OLD
 
     def take_measure_from(self, deploy: DeployWatch) -> None:
         """Compare with what a site's own deploy has seen, since its new servers have no history yet."""

@@ -156,7 +156,9 @@ class Deploys:
             if switch.phase is Phase.OVER:
                 return Standing(Phase.OVER)
             self._make_room()
-            watch = self._watches[switch.id] = DeployWatch(switch, now, may_have_visits=switch.holds_requests)
+            removed = frozenset(key for earlier in self._watches.values() for key in earlier.removed)
+            watch = DeployWatch(switch, now, removed_before=removed, may_have_visits=switch.holds_requests)
+            self._watches[switch.id] = watch
             log.info("deploy.started", deploy=switch.name, owner=switch.owner)
             self._wake()
         before = watch.switch
