@@ -70,6 +70,7 @@ def test_daemon_starts_from_the_last_good_template_of_the_other_version(tmp_path
             assert comment in balancer.haproxy.config.read_text()
 
 
+@pytest.mark.stored_data
 def test_kept_template_with_included_files_is_read_in_both_directions(tmp_path, installed):
     template = Template("t", "{% include 'a' %}", (Part("a", "global\n", "a"),))
     start = (
@@ -93,6 +94,7 @@ def test_join_tokens_are_read_in_both_directions(installed):
 
 
 @pytest.mark.parametrize(("content", "cause"), [("2\n", "has format version 2"), ("two", "'two'")])
+@pytest.mark.stored_data
 def test_newer_or_damaged_state_directory_is_refused_and_untouched(tmp_path, content, cause):
     def files():
         return {file: file.read_bytes() for file in tmp_path.iterdir()}

@@ -37,6 +37,7 @@ def id_of(url):
     return Receiver(place="", url=url).id
 
 
+@pytest.mark.stored_data
 def test_messages_open_whole_after_an_upgrade_and_after_a_rollback(tmp_path, installed):
     file, store = shutil.copyfile(RECORD / "messages.json", tmp_path / "messages.json"), Store(tmp_path, tmp_path)
     stored = store.read()
@@ -47,6 +48,7 @@ def test_messages_open_whole_after_an_upgrade_and_after_a_rollback(tmp_path, ins
     assert json.loads(file.read_bytes()) == json.loads(MESSAGES)
 
 
+@pytest.mark.stored_data
 def test_waiting_message_is_sent_and_a_sent_one_is_not_repeated(tmp_path):
     with webhook() as working, webhook() as failing, Balancer(tmp_path) as balancer:
         messages = MESSAGES
@@ -63,6 +65,7 @@ def test_waiting_message_is_sent_and_a_sent_one_is_not_repeated(tmp_path):
 
 
 @each_snapshot
+@pytest.mark.stored_data
 def test_snapshot_has_the_last_members(name):
     assert serf_snapshot.read(RECORD / name) == MEMBERS
 

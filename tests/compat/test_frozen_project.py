@@ -29,6 +29,8 @@ from rosterd_node.hosts.config import read_stored
 from tests.compat.frozen_engine import CHECKOUT, FROZEN, Record, content_of, frozen_engine, lost_in
 from tests.compat.releases import EIGHTH, NINTH, PRESENT, SEVENTH, SIXTH, sparing
 
+pytestmark = pytest.mark.stored_data
+
 HOSTS = {"ssh://web1": "web1", "ssh://web2": "web2"}
 WIKI = "/var/lib/rosterctl/projects/wiki"
 HISTORY_IMPORTS = {

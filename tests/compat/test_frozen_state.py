@@ -16,6 +16,8 @@ from rosterd_node.hosts import config, twins
 from tests.compat.frozen_engine import FROZEN
 from tests.compat.releases import EIGHTH, NINTH
 
+pytestmark = pytest.mark.stored_data
+
 ADMISSIONS = {
     EIGHTH: {
         "web1": twins.Admission(number=1798729991, address="10.213.112.11"),

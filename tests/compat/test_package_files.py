@@ -14,7 +14,7 @@ from tests.compat.releases import FIRST, PRESENT, SECOND, THIRD, output_of
 NAMES = SETTINGS, TEMPLATE, PAGE = "rosterd.toml", "haproxy.cfg.j2", "errors/503.http"
 NEW = "# new\n"
 
-pytestmark = pytest.mark.skipif(not shutil.which("dpkg-deb"), reason="needs dpkg")
+pytestmark = [pytest.mark.skipif(not shutil.which("dpkg-deb"), reason="needs dpkg"), pytest.mark.stored_data]
 
 
 def shipped(release, suffix=""):

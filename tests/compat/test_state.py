@@ -65,6 +65,7 @@ print(json.dumps(fields_of(rollbacks.read())))
 
 @pytest.mark.parametrize("is_upgrade", [True, False], ids=["upgrade", "rollback"])
 @pytest.mark.parametrize("commit", [FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH])
+@pytest.mark.stored_data
 def test_acme_files_and_canary_rollbacks_are_read_whole(tmp_path, commit, release, is_upgrade):
     """They need a CA and failing requests, so each version's own code for these files is run without its daemon."""
     writer, reader = (release, PRESENT) if is_upgrade else (PRESENT, release)
@@ -77,6 +78,7 @@ def test_acme_files_and_canary_rollbacks_are_read_whole(tmp_path, commit, releas
 
 
 @pytest.mark.parametrize("commit", [FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH])
+@pytest.mark.stored_data
 def test_declared_services_maintenance_and_overrides_outlive_upgrade_and_rollback(tmp_path_factory, release):
     """The members have gone and the override file is broken, so only the stored files can tell what to serve."""
     directory = tmp_path_factory.mktemp("b")

@@ -5,12 +5,14 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+import pytest
+
 from compose import HOME
 from testbed.containers.lab import Lab, needs_lab
 from testbed.containers.quick_start import COMPOSE_FILE, build_app, documented_with
 from tests.e2e.https import SITE, certificate_authority, needs_pebble, until_certified
 
-pytestmark = [needs_lab, needs_pebble]
+pytestmark = [needs_lab, needs_pebble, pytest.mark.stored_data]
 
 RELEASE = "d485f113"  # 0.3.0
 

@@ -16,7 +16,7 @@ from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.transfer.data import copy_data
 from testbed.containers.lab import needs_lab
 
-pytestmark = [needs_lab, pytest.mark.release, pytest.mark.usefixtures("images")]
+pytestmark = [needs_lab, pytest.mark.release, pytest.mark.usefixtures("images"), pytest.mark.stored_data]
 
 
 @pytest.fixture

@@ -95,6 +95,7 @@ def test_only_a_verified_version_stays(lab: Lab, web: Host) -> None:
     assert shop.steps == ["migrate", "seed"] * 3
 
 
+@pytest.mark.stored_data
 def test_snapshot_takes_data_back_after_a_failed_release_and_on_request(lab: Lab, web: Host) -> None:
     site = journal_site(web.home / "journal", IMAGE)
     write_project(web, "journal", {"app": site}, volumes={"journal": {}})
@@ -184,6 +185,7 @@ def test_app_that_breaks_a_page_behind_an_unknown_front_is_undone(lab: Lab, web:
         assert (good.returncode, "0 failed" in good.stderr) == (0, True), good.stderr
 
 
+@pytest.mark.stored_data
 def test_site_with_a_volume_finishes_an_upload_and_is_not_probed_early(lab: Lab, web: Host) -> None:
     site = slow_starter(web.home / "files") | UPLOADS
     write_project(web, "files", {"app": site}, volumes={"files": {}})
@@ -271,6 +273,7 @@ def test_script_refuses_or_names_what_would_go_wrong(lab: Lab, web: Host) -> Non
     assert "worker will stay" in messages
 
 
+@pytest.mark.stored_data
 def test_stored_files_are_named_and_carried_into_their_new_volume(web: Host) -> None:
     site = Uploads(web, "album")
     site.define(user="1234")

@@ -11,7 +11,7 @@ from testbed.polling import until
 from tests.e2e.laptop import stand_in
 from tests.e2e.readme import printed
 
-pytestmark = pytest.mark.usefixtures("engine")
+pytestmark = [pytest.mark.usefixtures("engine"), pytest.mark.stored_data]
 
 # It passes on the first SENT bytes of the input, and the first RECEIVED of the output.
 ROSTERCTL = """

@@ -189,6 +189,7 @@ def test_scripts_set_up_a_host_and_deploy(lab: Lab) -> None:
 
 
 @pytest.mark.release
+@pytest.mark.stored_data
 def test_scripts_deploy_restore_and_upgrade(lab: Lab) -> None:
     web1, web2 = add_hosts(lab, "web1", "web2")
     (web1.home / "config.json").write_text(json.dumps({"proxies": {"default": {"httpsProxy": PROXY}}}))

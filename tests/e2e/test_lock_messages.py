@@ -21,7 +21,7 @@ from testbed.polling import until
 from tests.compat.frozen_engine import FROZEN, Record, content_of
 from tests.compat.releases import EIGHTH, NINTH, SEVENTH
 
-pytestmark = [needs_lab, pytest.mark.usefixtures("images")]
+pytestmark = [needs_lab, pytest.mark.usefixtures("images"), pytest.mark.stored_data]
 
 IMAGE = "rosterd-registrar"
 STARTS = {SEVENTH: SEVENTH, EIGHTH: SEVENTH, NINTH: NINTH}

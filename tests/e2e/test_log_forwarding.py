@@ -23,6 +23,7 @@ timeout 60 sh -c 'until grep -s -m 1 probe collected; do sleep 0.1; done' >&2
 
 
 @pytest.mark.usefixtures("images")
+@pytest.mark.stored_data
 def test_json_output_does_not_change_a_line_that_waits_for_the_collector():
     variables = ["--env=LOGS_HOST=127.0.0.1", "--env=LOGS_FORWARD=on", "--env=LOGS_FORMAT=json"]
     run = ["docker", "run", "--rm", "--network=none", *variables, "--entrypoint=sh", "rosterd-balancer"]

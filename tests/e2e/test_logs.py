@@ -9,6 +9,8 @@ import re
 from functools import partial
 from typing import Any
 
+import pytest
+
 from demo.containers import HOST, Container, ContainerCluster
 from demo.traffic.haproxy_view import ask
 from demo.waiting import WaitedInVainError, ask_until
@@ -53,6 +55,7 @@ async def write_numbered_lines(cluster: ContainerCluster, container: Container, 
         await cluster.run_in(container, "sh", "-c", f"{loop} >>{PROBE}")
 
 
+@pytest.mark.stored_data
 async def test_no_line_is_lost_in_an_outage_of_the_collector(cluster: ContainerCluster) -> None:
     """Balancer and web nodes log all the time, and requests are served."""
     await cluster.up("ha", "logs", "webapp", webapps=2)
@@ -84,6 +87,7 @@ async def test_no_line_is_lost_in_an_outage_of_the_collector(cluster: ContainerC
     assert "DroppedLogs: 0" in about.splitlines()
 
 
+@pytest.mark.stored_data
 async def test_no_line_is_lost_if_rsyslog_is_killed_during_a_burst(cluster: ContainerCluster) -> None:
     """A program logs twenty thousand lines at once, and rsyslog is killed before it has sent them."""
     await cluster.up("logs", "webapp", webapps=1)
@@ -134,6 +138,7 @@ async def test_collected_lines_keep_their_structure(cluster: ContainerCluster) -
     assert any(json.loads(line)["event"] == "webapp.started" for line in output if line.startswith("{"))
 
 
+@pytest.mark.stored_data
 async def test_no_line_is_lost_when_the_collectors_files_are_rotated(cluster: ContainerCluster) -> None:
     """This holds for the common file, and for that of each node."""
     await cluster.up("logs", "webapp", webapps=1)

@@ -15,7 +15,7 @@ from tests.e2e.laptop import PROJECTS, Laptop, base_images, connect_by_wireguard
 from tests.e2e.readme import containers, printed
 from tests.e2e.team import NOTES, SHOP, Team
 
-pytestmark = [needs_lab, pytest.mark.minutes]
+pytestmark = [needs_lab, pytest.mark.minutes, pytest.mark.stored_data]
 
 MOVE, UPGRADE = "data.md#move-a-service-to-another-host", "data.md#upgrade-postgres"
 NOTES_FOLDER = "/var/lib/rosterctl/projects/notes/data/data"

@@ -94,6 +94,7 @@ def write(host, folder, network, services=None):
     write_project(host, folder, services or {"db": DB, "app": APP}, **sections)
 
 
+@pytest.mark.stored_data
 def test_no_write_of_production_reaches_a_preview(host, released):
     write(host, "shop", "shop-net")
     shop, preview = Project(host, "shop", "shop"), Project(host, "shop", "pr7")
@@ -139,6 +140,7 @@ def test_plain_compose_and_a_simultaneous_deploy_have_their_names(host):
     assert sum(len(containers(host, rival.name, "db")) for rival in rivals) <= 1
 
 
+@pytest.mark.stored_data
 def test_a_volume_that_has_become_external_stays(host):
     def write_file(*external):
         volumes = {key: {"external": True, "name": f"blog_{key}"} if key in external else {} for key in keys}
@@ -163,6 +165,7 @@ def test_a_volume_that_has_become_external_stays(host):
     assert blog.orders() == WRITES
 
 
+@pytest.mark.stored_data
 def test_the_name_after_p_names_the_volume_with_an_old_compose(host, released):
     plugins = host.home / "old-client" / "cli-plugins"
     plugins.mkdir(parents=True)

@@ -91,6 +91,7 @@ def kept_numbers(host: Host, project: str) -> tuple[list[int], str]:
     return [int(line.split()[-1]) for line in kept], messages
 
 
+@pytest.mark.stored_data
 def test_a_log_in_several_compressed_files_has_no_hole(host: Host) -> None:
     deploy_writer(host, "rotated", 250_001, {"driver": "local"})
     deploy_writer(host, "rotated", 1, {"driver": "local"})
@@ -100,6 +101,7 @@ def test_a_log_in_several_compressed_files_has_no_hole(host: Host) -> None:
     assert "only the end" in messages
 
 
+@pytest.mark.stored_data
 def test_a_removal_waits_for_an_engine_that_is_slow_to_open_the_log(host: Host) -> None:
     """Two pipes stand in for rotated files. The first shows that the engine has begun, and the second delays it."""
     logging = {"driver": "json-file", "options": {"max-size": "10m", "max-file": "3"}}

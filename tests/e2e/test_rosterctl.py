@@ -137,6 +137,7 @@ def take_down(team, checkout):
     assert "shop_db" not in team.web1.docker("volume", "ls")
 
 
+@pytest.mark.stored_data
 def test_recipes_for_a_dump_and_a_preview_work_as_printed(team):
     """The shop runs on web1 alone, which saves sending its image."""
     shop = team.laptop.check_out("shop", "recipes")
@@ -198,6 +199,7 @@ def make_and_remove_a_preview(team, shop):
     assert project not in team.web1.run("docker ps -a; docker volume ls; docker network ls; ls /var/lib/rosterctl/*")
 
 
+@pytest.mark.stored_data
 def test_app_that_runs_once_keeps_its_data_and_every_request(team):
     """Plain Compose has started it on the host that its file names last."""
     web1, notes = team.web1, team.laptop.check_out("notes", "notes")
@@ -225,6 +227,7 @@ def test_app_that_runs_once_keeps_its_data_and_every_request(team):
     assert str(web1.home / "notes" / "data") in web1.docker("inspect", "--format={{.Mounts}}", "notes")
 
 
+@pytest.mark.stored_data
 def test_settings_are_checked_and_never_overwritten_unasked(team):
     shop = team.shop
     rules = '[rules.staff]\nbasic_auth_file = "/etc/rosterd/local/users"\n[log]\nlevel = "debug"\n'

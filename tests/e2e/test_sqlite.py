@@ -16,7 +16,7 @@ from tests.e2e.journal import listed_snapshots
 from tests.e2e.readme import usual_images, write_project
 from tests.e2e.released import images_of, rosterctl_of
 
-pytestmark = [needs_lab, pytest.mark.release]
+pytestmark = [needs_lab, pytest.mark.release, pytest.mark.stored_data]
 
 BROKEN = 9
 DOCKERFILE = """FROM rosterd-registrar

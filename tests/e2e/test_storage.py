@@ -10,7 +10,7 @@ from testbed.containers.hosts import Host
 from testbed.containers.lab import needs_lab
 from tests.e2e.uploads import Uploads
 
-pytestmark = [needs_lab, pytest.mark.release]
+pytestmark = [needs_lab, pytest.mark.release, pytest.mark.stored_data]
 
 
 def owner_and_mode(path: Path) -> tuple[int, int]:

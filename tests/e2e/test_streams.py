@@ -161,6 +161,7 @@ def advised_stop(output):
     return re.search(r"`(rosterctl [^`]*--stop [^`]*)`", output)[1]
 
 
+@pytest.mark.stored_data
 def test_interrupted_load_changes_nothing(shop):
     shop.paste(MAKE)
     whole = shop.dump.read_text()
@@ -184,6 +185,7 @@ def test_interrupted_load_changes_nothing(shop):
 
 
 @pytest.mark.parametrize("command", ["exec", "run"])
+@pytest.mark.stored_data
 def test_ctrl_c_in_a_pipeline_is_no_end_of_the_input(shop, command):
     """Ctrl-C also ends the writer, so the pipe closes."""
     reader = "cat | (read line; echo has $line; cat; touch /media/saw-the-end)"
@@ -195,6 +197,7 @@ def test_ctrl_c_in_a_pipeline_is_no_end_of_the_input(shop, command):
     assert "saw-the-end" not in shop.files()
 
 
+@pytest.mark.stored_data
 def test_command_that_has_its_whole_input_goes_on(shop):
     task = "cat; until [ -e /media/go ]; do sleep 0.1; done; touch /media/finished"
     with shop.started(f"echo all | rosterctl exec web sh -c 'cat >/dev/null; echo read; {task}'") as shell:
@@ -221,6 +224,7 @@ def test_timeout_of_sshd_is_an_error(shop):
     assert not shop.jobs()
 
 
+@pytest.mark.stored_data
 def test_timeout_of_sshd_spares_a_command_that_prints_and_the_earlier_dump(shop):
     with shop.started(
         "VIA=timeout rosterctl exec web sh -c 'for n in $(seq 24); do sleep 0.5; echo $n; done'"
@@ -252,6 +256,7 @@ def test_terminal_has_its_size_and_keys_and_is_restored_after_a_timeout(shop, te
     assert termios.tcgetattr(program) == modes
 
 
+@pytest.mark.stored_data
 def test_bursty_link_delivers_the_whole_output(shop):
     assert shop.paste("rosterctl exec web seq 50000 >numbers", VIA="bursty") == ""
     assert (shop.checkout.folder / "numbers").read_text().split() == [str(number) for number in range(1, 50001)]

@@ -10,6 +10,7 @@ from rosterd.notify.store import Store, Stored
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount a small disk")
+@pytest.mark.stored_data
 def test_state_is_kept_although_both_folders_are_full(tmp_path):
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=256k", "tmpfs", tmp_path], check=True)
     try:
