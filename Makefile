@@ -1,7 +1,7 @@
 # Each target does its own set-up first; where all is in place that takes no time.
 .DEFAULT_GOAL := help
 suites := test unit scenarios examples packaging compat e2e faults apps pairs monitoring machines browser bench-smoke
-.PHONY: $(suites) test-all help help-all setup demo simulate images matrix haproxy serf soak fresh lint docs mutants bench logs lock dist deb release machine-debs clean
+.PHONY: $(suites) test-all help help-all setup demo simulate images matrix haproxy serf soak fresh lint audit docs mutants bench logs lock dist deb release machine-debs clean
 MAKEFLAGS += --no-builtin-rules --no-print-directory
 # haproxy lies in sbin, which is not in every user's PATH.
 export PATH := $(PATH):/usr/local/sbin:/usr/sbin:/sbin
@@ -137,8 +137,17 @@ lint: ## Check style, format, the order of imports, the types of the source, and
 docs: build/mkdocs/ready ## Build the manual as a site with search, into build/site; a broken link fails it
 	@build/mkdocs/bin/python -m mkdocs build
 
-# An environment of its own, so that the tests neither wait for these packages nor see them.
+# Of a requirements file, pip-audit would check only the pins for this Python and platform. So it gets all in one list.
+audit: build/audit/ready ## Check every locked package for known vulnerabilities; fails if PyPI cannot be asked
+	@echo 'lock-version = "1.0"' >build/audit/pylock.toml
+	@sed -nE 's/^([a-z0-9-]+)[^=]*==([^ ]+).*/\1 \2/p' requirements/*.lock | sort -u | \
+	    xargs printf '[[packages]]\nname = "%s"\nversion = "%s"\n' >>build/audit/pylock.toml
+	@build/audit/bin/python -m pip_audit --strict --progress-spinner off --locked build/audit $(AUDIT)
+
+# Environments of their own, so that the tests neither wait for these packages nor see them.
 build/mkdocs/ready: requirements/docs.lock
+build/audit/ready: requirements/audit.lock
+build/mkdocs/ready build/audit/ready:
 	@compose/setup demo
 	@.venv/bin/python -m venv --clear $(@D)
 	@$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --require-hashes --only-binary :all: --no-deps --requirement $<
