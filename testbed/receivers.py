@@ -30,16 +30,34 @@ class Inbox:
     status: int | None = 200
     """Its response to a message; None for none at all."""
     attempts: int = 0
+    delay_s: float = 0.0
+    types: list[str] = field(default_factory=list)
+    """Apprise's type of each message."""
+
+
+@dataclass
+class MailInbox(Inbox):
+    refused: set[str] = field(default_factory=set)
+    """The addresses that get 550."""
+    recipients: list[str] = field(default_factory=list)
+    """Those of each message."""
 
 
 @contextmanager
-def mail_server(address: str = "127.0.0.1", **options) -> Iterator[Inbox]:
+def mail_server(address: str = "127.0.0.1", **options) -> Iterator[MailInbox]:
     """Run a mail server with these options of aiosmtpd."""
     port = free_port(address)
-    inbox = Inbox(f"mailto://{address}:{port}?from=rosterd@example.org&to={SECRET}@example.org")
+    inbox = MailInbox(f"mailto://{address}:{port}?from=rosterd@example.org&to={SECRET}@example.org")
 
     class Handler:
+        async def handle_RCPT(self, _server, _session, envelope, recipient, _options) -> str:  # noqa: N802
+            if recipient in inbox.refused:
+                return "550 No such user"
+            envelope.rcpt_tos.append(recipient)
+            return "250 OK"
+
         async def handle_DATA(self, _server, _session, envelope) -> str:  # noqa: N802  aiosmtpd's name
+            inbox.recipients.append(",".join(envelope.rcpt_tos))
             mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
             inbox.messages.append(f"{mail['Subject']}\n{mail.get_body(('plain',)).get_content()}")
             return "250 OK"
@@ -69,7 +87,9 @@ def webhook(address: str = "127.0.0.1") -> Iterator[Inbox]:
                 closing.wait()
                 return
             if status == 200:
+                inbox.types.append(sent["type"])
                 inbox.messages.append(f"{sent['title']}\n{sent['message']}")
+            closing.wait(inbox.delay_s)
             self._respond(status)
 
         def _respond(self, status: int) -> None:

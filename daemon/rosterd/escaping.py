@@ -8,6 +8,7 @@ injective, so that two different raw names never become one; `raw_of` is its inv
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from functools import lru_cache
 from hashlib import blake2b
 
@@ -69,3 +70,9 @@ def _unescaped(match: re.Match[str]) -> str:
 def without_hashes(text: str) -> str:
     """Return lines of a configuration, or a message about them, without the password hashes of crypt(3)."""
     return re.sub(r"\$(?:2[abxy]|[156y])\$[./$=A-Za-z0-9]+", "(hash)", text)
+
+
+def first_few(items: Sequence[str], most: int) -> str:
+    """Return at most `most` items with commas, and the number of the others: `a, b and 3 more`."""
+    shown = ", ".join(items[:most])
+    return f"{shown} and {len(items) - most} more" if len(items) > most else shown

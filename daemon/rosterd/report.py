@@ -121,6 +121,9 @@ class Report:
     blocked_udp: BlockedUdp | None = None
     message_error: str = ""
     """Why a message of `[notify]` waits, without any URL."""
+    watches_all: bool = False
+    other_certificates: tuple[CertificateFile, ...] = ()
+    """The certificates that the template's own lines load; empty without `watches_all`."""
 
     def age_s(self, since: float) -> float:
         """Return the time since a moment, to the millisecond; negative for one to come."""

@@ -5,6 +5,7 @@ SETTING_TAGS = (
     "check.https",
     "check.type",
     "compress",
+    "may_be_empty",
     "redirect_from",
     "restore_prefix",
     "rules",

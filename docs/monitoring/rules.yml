@@ -64,7 +64,7 @@ groups:
           description: 'The configuration file stays up to date, so that HAProxy can start from it.'
           runbook: docs/guide/troubleshooting.md#haproxy-is-lost
       - alert: RosterdNoServerUp
-        expr: rosterd_servers_up == 0 unless rosterd_service_up == 1 unless rosterd_service_removed == 1
+        expr: rosterd_servers_up == 0 unless rosterd_service_up == 1 unless rosterd_service_removed == 1 unless rosterd_service_idle == 1
         for: 1m
         labels:
           severity: critical
@@ -73,7 +73,7 @@ groups:
           description: 'No server of the service passes its check: clients get 503.'
           runbook: docs/guide/troubleshooting.md#a-service-does-not-serve
       - alert: RosterdServiceRemoved
-        expr: rosterd_service_removed == 1
+        expr: rosterd_service_removed == 1 unless rosterd_service_idle == 1
         for: 5m
         labels:
           severity: warning

@@ -686,3 +686,18 @@ tests:
       - eval_time: 9m
         alertname: RosterdServersDown
         exp_alerts: []
+  - interval: 1m
+    input_series:
+      - series: 'rosterd_servers_up{service="nightly", instance="b1", job="rosterd"}'
+        values: '0x20'
+      - series: 'rosterd_service_removed{service="nightly", instance="b1", job="rosterd"}'
+        values: '0x9 1x10'
+      - series: 'rosterd_service_idle{service="nightly", instance="b1", job="rosterd"}'
+        values: '1x20'
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: RosterdNoServerUp
+        exp_alerts: []
+      - eval_time: 19m
+        alertname: RosterdServiceRemoved
+        exp_alerts: []

@@ -8,6 +8,7 @@ import pytest
 from aiosmtpd.smtp import AuthResult
 
 from rosterd.notify import sender
+from rosterd.notify.receivers import Receiver, Receivers, checked_by_apprise
 from rosterd.notify.wording import Message
 from testbed.authority import authority
 from testbed.loopback import free_port
@@ -26,9 +27,43 @@ async def test_check_refuses_what_could_never_be_sent_and_sends_nothing():
         f"mailto://127.0.0.1?from=a@example.org&to={SECRET}",
     ]
     with webhook() as hook:
-        of_good, *errors = await sender.check([hook.url, *wrong])
+        of_good, *errors = (each.error for each in await sender.check([hook.url, *wrong]))
     assert (of_good, hook.attempts) == ("", 0)
     assert all(error and SECRET not in error for error in errors)
+
+
+async def test_check_finds_the_urls_that_apprise_misreads():
+    mail = "mailtos://{}@localhost?from=a@example.org&to=b@example.org".format
+    logins = f"me@example.org:{SECRET}", f"me:{SECRET}#1", f"me:12#{SECRET}", f"me:p@{SECRET}", f"me:{SECRET}/1"
+    misread = [*map(mail, logins), f"ntfy://{SECRET}:8098/", f"ntfy://{SECRET}:8098?to=a", "ntfys://ntfy.example.org"]
+    good = [mail("me%40example.org:p%23w"), "ntfy://topic", "ntfy://localhost:8098/topic"]
+    results = await sender.check([*misread, *good])
+    assert all(each.is_misread and SECRET not in each.error for each in results[: len(misread)])
+    assert [each.error for each in results[len(misread) :]] == [""] * len(good)
+
+
+async def test_receiver_stays_in_use_if_its_check_times_out(monkeypatch):
+    monkeypatch.setattr(sender, "WITHIN_S", 0.01)
+    read = Receivers((Receiver("line 1", "json://127.0.0.1/"),))
+    checked = await checked_by_apprise(read)
+    assert (checked.of_messages, len(checked.mistakes)) == (read.of_messages, 1)
+
+
+async def test_recipient_that_has_accepted_is_spared_the_next_attempt():
+    with mail_server() as mail:
+        url, mail.refused = f"{mail.url},to@example.org&cc=cc@example.org", {"to@example.org", "cc@example.org"}
+        first = await sender.send(url, MESSAGE)
+        mail.refused = set()
+        second = await sender.send(url, MESSAGE, skipped=first.accepted_by)
+    assert ("recipient" in first.error, second.error) == (True, "")
+    assert SECRET not in repr(first)
+    assert mail.recipients == [f"{SECRET}@example.org", "to@example.org", "cc@example.org"]
+
+
+async def test_webhook_may_take_longer_than_apprise_would_wait():
+    with webhook() as hook:
+        hook.delay_s = 4.5
+        assert (await sender.send(hook.url.partition("?")[0], MESSAGE)).error == ""
 
 
 async def test_failure_has_its_cause_and_no_secret():
@@ -36,7 +71,8 @@ async def test_failure_has_its_cause_and_no_secret():
     with webhook() as hook:
         hook.status = 403
         attempts = sender.send(hook.url, MESSAGE), sender.send(f"json://{closed}", MESSAGE)
-        errors = await asyncio.gather(*attempts, sender.fetch(f"http://{closed}"))
+        results = await asyncio.gather(*attempts, sender.fetch(f"http://{closed}"))
+    errors = [each.error for each in results]
     assert errors == ["it responds with status 403", "connection refused", "connection refused"]
 
 
@@ -52,13 +88,13 @@ async def test_mail_needs_a_trusted_certificate_and_the_password(tmp_path, monke
 
     with mail_server(tls_context=context, authenticator=log_in, auth_required=True) as mail:
         url = mail.url.replace("mailto://127.0.0.1", "mailtos://me:right@localhost")
-        assert "certificate" in await sender.send(url, MESSAGE)
+        assert "certificate" in (await sender.send(url, MESSAGE)).error
         monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca"))
         refused, accepted = await asyncio.gather(
             sender.send(url.replace("right", "wrong"), MESSAGE), sender.send(url, MESSAGE)
         )
-    assert "password" in refused
-    assert accepted == ""
+    assert "password" in refused.error
+    assert accepted.error == ""
     assert [each.splitlines() for each in mail.messages] == [["title", "one", "two"]]
 
 
@@ -71,7 +107,7 @@ async def test_process_shows_no_url_and_ends_at_its_time_limit():
         sending = asyncio.create_task(sender.send(hook.url, MESSAGE, within_s=3))
         (process,) = await asyncio.to_thread(until, senders, "the process")
         assert SECRET not in repr((process.cmdline(), process.environ()))
-        assert "3 s" in await sending
+        assert "3 s" in (await sending).error
     assert not process.is_running()
 
 

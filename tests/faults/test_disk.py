@@ -259,5 +259,5 @@ def test_full_disk_is_sent_once_although_the_daemon_restarts(tmp_path: Path, dis
         balancer.restart_daemon()
         balancer.until(lambda: hook.heartbeats[1:], "the second daemon's heartbeat")
         filler.unlink()
-        balancer.until(lambda: "ENDED: disk full" in hook.messages[-1], "the end")
+        balancer.until(lambda: "RESOLVED: the disk" in hook.messages[-1], "the end")
         assert sum("WARNING: disk full" in each for each in hook.messages) == 1

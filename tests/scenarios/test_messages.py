@@ -2,11 +2,22 @@
 
 import json
 import sys
+import time
 
+from rosterd.notify.store import Store
+from testbed.authority import authority
 from testbed.balancer import Balancer, replace
 from testbed.receivers import SECRET, Inbox, mail_server, webhook
 
 AFTER_S = 3
+OWN_LINES = """
+listen legacy
+    bind {at}:8443 ssl crt {home}/own.pem crt {home}/large
+    server old1 {at}:1 check
+backend empty
+backend off
+    server old2 {at}:1 check disabled
+"""
 LOGS_IMPORTS = """
 import runpy, sys
 
@@ -53,7 +64,7 @@ def test_each_problem_is_sent_once_despite_a_restart_and_a_failing_receiver(tmp_
         balancer.until(lambda: not daemon.status()["message_error"], "no message to wait")
         web.server.mend_checks()
         for inbox in mail, hook:
-            wait_message(balancer, inbox, "ENDED: down")
+            wait_message(balancer, inbox, f"RESOLVED: {web.name}")
             assert sum("WARNING: down" in each for each in inbox.messages) == 1
         assert len(hook.messages) == 2
         assert daemon.command("record", str(tmp_path / "recording")).returncode == 0
@@ -100,6 +111,54 @@ def test_heartbeat_needs_haproxy_and_usable_urls(tmp_path):
         assert balancer.until(lambda: hook.heartbeats, "a heartbeat") == [balancer.agent.name]
 
 
+def test_own_backend_and_loaded_certificate_are_watched_with_the_key(tmp_path):
+    ca, pem = authority(), tmp_path / "own.pem"
+    pem.write_bytes(ca.issue("a", days=(-1, 1)).bundle)
+    # HAProxy 2.6 crashes if it is asked for one of these.
+    (tmp_path / "large").mkdir()
+    names = [f"{'h' * 60}.{number:03}.example.org" for number in range(185)]
+    for more in range(40, 140, 3):
+        (tmp_path / "large" / f"{more}.pem").write_bytes(ca.issue("a", also=names + ["a.b"] * more).bundle)
+    with webhook() as hook, Balancer(tmp_path, {"services": [{"name": "nodes", "may_be_empty": True}]}) as balancer:
+        daemon = balancer.daemon
+        balancer.edit_template(balancer.template.read_text() + OWN_LINES.format(at=balancer.address, home=tmp_path))
+        balancer.start()
+        worker, note = balancer.known_worker, daemon.command("check").stdout
+        assert all(words in note for words in ("own.pem", "legacy", "watch_all"))
+        assert (daemon.status()["severity"], daemon.status()["healthy"]) == ("ok", True)
+
+        pem.write_bytes(ca.issue("a").bundle)  # HAProxy keeps the old one
+        balancer.write_settings({"proxy": {"watch_all": True}, "notify": {"urls": [hook.url], "after_s": 0}})
+        wait_message(balancer, hook, "old1")
+        wait_message(balancer, hook, str(pem))
+        status = daemon.status()
+        assert {each["subject"] for each in status["problems"] if each["severity"] != "ok"} == {"legacy", str(pem)}
+        assert [bool(each["expires_at"]) for each in status["other_certificates"]] == [True] * 35
+        assert balancer.known_worker == worker
+
+        assert daemon.command("reload").returncode == 0
+        assert "legacy" in wait_message(balancer, hook, "RESOLVED")
+        assert hook.types[-1] == "success"
+        balancer.haproxy.ask("disable server legacy/old1")
+        wait_message(balancer, hook, "UPDATE")
+        assert hook.types[-1] == "info"
+
+
+def test_daemon_that_keeps_dying_sends_its_problem(tmp_path):
+    def lasted_s():
+        return sum(each.lasted_s for each in Store(tmp_path, tmp_path).read().pending)
+
+    with webhook() as hook, Balancer(tmp_path, {"notify": {"urls": [hook.url], "after_s": 5}}) as balancer:
+        balancer.start()
+        balancer.until(lambda: lasted_s() > 1.5, "the stored problem")
+        balancer.daemon.close()
+        killed_at = time.time()
+        balancer.daemon.start()
+        wait_message(balancer, hook, "not serving")
+        (told,) = balancer.until(lambda: Store(tmp_path, tmp_path).read().announced, "the stored message")
+        assert told.notice.began_at < killed_at
+
+
 def test_commands_refuse_a_wrong_url_and_fail_unless_each_receiver_accepts(tmp_path):
     with mail_server() as mail, webhook() as hook, Balancer(tmp_path) as balancer:
 
@@ -118,6 +177,8 @@ def test_commands_refuse_a_wrong_url_and_fail_unless_each_receiver_accepts(tmp_p
         assert len(mail.messages) == 2
         balancer.write_settings({"notify": {"urls": [hook.url.replace("json", "http")]}})
         assert exit_code("notify", "--test") == exit_code("check") == 3
+        balancer.write_settings({"notify": {"urls": [mail.url.replace("://", "://me:p#w@")]}})
+        assert (exit_code("notify", "--test"), exit_code("check")) == (1, 0)
 
 
 def test_nothing_is_loaded_without_the_section_and_the_daemon_never_loads_apprise(tmp_path):

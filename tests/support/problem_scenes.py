@@ -24,6 +24,15 @@ def certificate(days: int, error: str = "") -> Json:
     return {"certificates": {"total": 1, "valid": int(days > 0), "files": [row]}}
 
 
+def own_certificate(days: int) -> Json:
+    return {"other_certificates": [{**certificate(days)["certificates"]["files"][0], "file": "own.pem"}]}
+
+
+def backend(serving: int, *failed: str) -> Json:
+    row = {"name": "legacy", "serving": serving, "failed": list(failed), "down_reason": "connection refused"}
+    return {"other_backends": [{**row, "down": bool(failed) and not serving}]}
+
+
 def acme(state: str, **fields: object) -> Json:
     row = {"name": f"{state}.test", "state": state, "reason": "", "expires_at": None, "next_attempt_at": None}
     return {"acme": {"directory": "https://ca.test", "error": "", "states": {}, "names": [row], **fields}}
@@ -108,6 +117,9 @@ SCENES: dict[str, Json] = {
     "fewer than expected": site("replicas", UP, DOWN, expected_up=2),
     "message waits": {"message_error": "receiver 1: connection refused"},
     "udp": {"blocked_udp": {"members": ["web1", "web2"], "members_total": 2, "ports": [7946]}},
+    "backend down": backend(0, "old1"),
+    "own certificate expires": own_certificate(1),
+    "own certificate expired": own_certificate(-1),
     "alone": {**site("lost"), "agent": {"alone": True}},
 }
 

@@ -21,6 +21,7 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
 from rosterd.admin.acme_metrics import acme_metrics
+from rosterd.api.other_backends import other_backends_answer
 from rosterd.api.overview import PASSING, Overview
 from rosterd.api.problems.kinds import KINDS, Problem
 from rosterd.api.status import first_to_expire
@@ -88,6 +89,11 @@ class MetricsCollector:
         yield _gauge("service_degraded", text, _by_service(report, overview.degraded), "service")
         text = "1 if the service has no members because its containers on Docker hosts were stopped on request."
         yield _gauge("service_removed", text, _by_service(report, report.removed), "service")
+        text = "1 if the service has no members, and `may_be_empty` allows that."
+        yield _gauge("service_idle", text, _by_service(report, overview.idle), "service")
+        text = "1 if the `backend`, which is no service, has lost all its servers; only with `proxy.watch_all`."
+        down: Values = {(each["name"],): each["down"] for each in other_backends_answer(report)}
+        yield _gauge("backend_down", text, down, "backend")
         yield _rules_differ(overview)
         intervals: Values = {
             (each.name,): each.check.interval_s * report.check_interval_factors.get(each.name, 1)
@@ -194,7 +200,7 @@ def _refused(refusals: Refusals) -> Metric:
 
 def _certificates(report: Report) -> Iterator[Metric]:
     yield from acme_metrics(report.acme)
-    files = first_to_expire(report.certificates)
+    files = first_to_expire((*report.certificates, *report.other_certificates))
     expiry: Values = {(each.file,): each.expires_at for each in files if each.expires_at is not None}
     text = "Time at which a certificate for HTTPS expires, in seconds since 1970; of at most 100 files."
     yield _gauge("certificate_expiry_timestamp_seconds", text, expiry, "file")

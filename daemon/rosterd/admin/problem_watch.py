@@ -11,6 +11,7 @@ import structlog
 from rosterd.api import schema
 from rosterd.api.overview import Overview
 from rosterd.api.problems.kinds import Problem, Severity
+from rosterd.api.problems.survey import Survey
 from rosterd.api.problems.verdict import problems_of, shortened
 from rosterd.api.status import facts_to_judge, rows_to_judge
 from rosterd.system.event_loop import in_slices, pause, work_in_background
@@ -26,22 +27,23 @@ MAX_CPU_SHARE: Final = 0.0005
 """The share of a CPU that the watch may take. `MAX_PAUSE_S` takes precedence."""
 
 
-async def find_problems(overview: Overview, frame: schema.Facts) -> list[Problem]:
+async def find_problems(overview: Overview, frame: schema.Facts) -> Survey:
     """Return the problems of the whole balancer, whichever page of servers `frame` was made for."""
     rows = await in_slices(rows_to_judge(overview))
-    return await in_slices(problems_of(facts_to_judge(overview, frame, rows)))
+    status = facts_to_judge(overview, frame, rows)
+    return Survey(overview, status, await in_slices(problems_of(status)))
 
 
 class ProblemWatch:
     def __init__(self) -> None:
-        self.current: tuple[Problem, ...] | None = None
-        """All problems; None before the first look."""
-        self.looked_at = float("-inf")
+        self.latest: Survey | None = None
+        self.polled_at = float("-inf")
         """In monotonic seconds."""
+        self._present: set[tuple[str, str]] = set()
         self._raised: dict[tuple[str, str, Severity, str], Problem] = {}
 
-    async def run(self, find: Callable[[], Awaitable[Sequence[Problem]]], is_ready: Callable[[], bool]) -> None:
-        """Look at intervals, until cancelled. A look after each change would delay the next change."""
+    async def run(self, find: Callable[[], Awaitable[Survey]], is_ready: Callable[[], bool]) -> None:
+        """Poll at intervals, until cancelled. A poll after each change would delay the next change."""
         work_in_background()
         started_by = time.monotonic() + START_WITHIN_S
         while not is_ready() and time.monotonic() < started_by:
@@ -51,27 +53,26 @@ class ProblemWatch:
             await pause(pause_s)
             began = time.thread_time()
             try:
-                self.take(await find())
+                self.latest, self.polled_at = await find(), time.monotonic()
+                self.take(self.latest.problems)
             except Exception:
                 log.exception("part.failed", part="ProblemWatch.run", effect="it looks again")
             cpu_s = time.thread_time() - began
-            # One slow look, such as the first, says little about the next.
+            # One slow poll, such as the first, says little about the next.
             pause_s = min(MAX_PAUSE_S, max(MIN_PAUSE_S, round(min(cpu_s, last_cpu_s) / MAX_CPU_SHARE)))
             last_cpu_s = cpu_s
 
     def take(self, problems: Sequence[Problem]) -> None:
-        """Keep the result of a look, and log what has changed.
+        """Log what has changed since the last poll.
 
-        A problem is raised once two looks in a row have it, since a good change passes through bad states. It is
+        A problem is raised once two polls in a row have it, since a good change passes through bad states. It is
         raised again if its severity changes, or if it reaches another server.
         """
-        earlier = {each.key for each in self.current or ()}
-        self.current, self.looked_at = tuple(problems), time.monotonic()
-        lasting = [each for each in problems if each.key in earlier]
+        lasting = [each for each in problems if each.key in self._present]
         for problem in shortened(each for each in lasting if _occasion(each) not in self._raised):
             _log_raised(problem)
-        present = {each.key for each in problems}
-        for problem in shortened(each for each in self._raised.values() if each.key not in present):
+        self._present = {each.key for each in problems}
+        for problem in shortened(each for each in self._raised.values() if each.key not in self._present):
             log.info("problem.cleared", kind=problem.kind.word, subject=problem.subject, text=problem.text)
         self._raised = {_occasion(each): each for each in lasting}
 

@@ -50,7 +50,7 @@ from rosterd.api import wording
 from rosterd.api.explain import explanation
 from rosterd.api.members import STATES as MEMBER_STATES
 from rosterd.api.overview import ALL, EVERYTHING, UNHEALTHY, Cut
-from rosterd.api.problems.kinds import Problem
+from rosterd.api.problems.survey import Survey
 from rosterd.api.schema import Explanation, Status, TrafficHistory
 from rosterd.api.status import STATES as SERVER_STATES
 from rosterd.api.status import ready_answer, status_frame
@@ -119,7 +119,7 @@ class SharedResponses:
         )
 
     async def start(self, _: web.Application) -> None:
-        watching = self._sources.problems.run(self._problems, lambda: self._sources.report().ready)
+        watching = self._sources.problems.run(self._survey, lambda: self._sources.report().ready)
         for task in (
             asyncio.create_task(self.balancers.keep_comparing(), name="balancer comparison"),
             asyncio.create_task(watching, name="problem watch"),
@@ -135,7 +135,7 @@ class SharedResponses:
         self._closing.push_async_callback(cache.close)
         return cache
 
-    async def _problems(self) -> list[Problem]:
+    async def _survey(self) -> Survey:
         overview = await self._overviews.latest()
         return await find_problems(overview, status_frame(overview, NOT_ASKED, Cut({}, 0, None)))
 
@@ -166,8 +166,8 @@ class SharedResponses:
         return await asyncio.gather(self._sources.old_workers(), self._sources.refusals())
 
     async def _metrics(self, form: Format, of_haproxy: tuple[OldWorkers, Refusals]) -> bytes:
-        problems = await self._problems()
-        collector = MetricsCollector(self._sources.metrics, await self._overviews.latest(), *of_haproxy, problems)
+        overview, _, problems = await self._survey()
+        collector = MetricsCollector(self._sources.metrics, overview, *of_haproxy, problems)
         return form.encode(Collected(await in_slices(compat.with_old_metrics(collector.collect()))))
 
 

@@ -107,7 +107,8 @@ class StatusTable:
 
 async def _judged_frame(overview: Overview, reading: Reading, page: Cut, old_workers: OldWorkers) -> schema.Status:
     frame = status.status_frame(overview, reading, page, old_workers)
-    return {**frame, **judge(frame, await find_problems(overview, frame))}
+    survey = await find_problems(overview, frame)
+    return {**frame, **judge(frame, survey.problems)}
 
 
 class MemberTable:

@@ -23,6 +23,7 @@ from rosterd.model import AdminState, Backend, Entry, Member, Quarantined, Runni
 from rosterd.model.layered import changed_keys
 from rosterd.model.running import WAIT_SERVER
 from rosterd.policy import Held
+from rosterd.policy.hold import LEFT
 from rosterd.releases.degradation import Errors
 from rosterd.report import Report
 from rosterd.settings import ServiceSettings
@@ -131,6 +132,15 @@ class Overview:
         if self.report.running is None:
             return {}
         return {service.name: len(self.servers_in(service.name, SERVING)) for service in self.report.services}
+
+    @property
+    def idle(self) -> Collection[str]:
+        """The services that may be empty, and are. A server that is only kept after its member has left is none."""
+        return {each.name for each in self.report.services if each.may_be_empty and self._have_all_left(each.name)}
+
+    def _have_all_left(self, service: str) -> bool:
+        holds = self.report.decided.holds.get(service, {})
+        return all(name in holds and holds[name].why == LEFT for name in self.servers_in(service, ALL))
 
     def servers_in(self, service: str, label: str | AdminState) -> Sequence[str]:
         return self.servers.get(service, {}).get(label, ())

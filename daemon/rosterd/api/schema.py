@@ -164,6 +164,34 @@ class Certificates(TypedDict):
     """At most 100 of them: those with an error first, then those that expire first."""
 
 
+class OtherCertificate(TypedDict):
+    """A certificate that a line of a custom template loads."""
+
+    file: str
+    """Its name in HAProxy."""
+    expires_at: str | None
+    """Time at which the certificate expires (UTC); null if that is not known."""
+    expires_in_s: Annotated[float | None, VOLATILE]
+    """Seconds until then, negative for an expired certificate."""
+    error: str
+    """Why that time is not known; else empty."""
+
+
+class OtherBackend(TypedDict):
+    """A backend of a custom template that has servers, and is no service."""
+
+    name: str
+    """Name of the backend."""
+    down: bool
+    """True if a server has failed, and no other one takes requests."""
+    serving: int
+    """Number of servers that take new requests, backup servers included."""
+    failed: list[str]
+    """The servers that are down although nobody has taken them out; at most 20."""
+    down_reason: str
+    """Why the first of them is down; empty if none is."""
+
+
 class AcmeName(TypedDict):
     """A host name, and its automatic certificate."""
 
@@ -911,6 +939,8 @@ class Service(Traffic):
     unless it is a canary."""
     expected_up: int | None
     """Number of servers that should be up, `services.expected_up`; null if all should be."""
+    idle: bool
+    """True if it has no members, and `services.may_be_empty` allows that."""
     check_interval_s: float | None
     """Interval between two health checks of a server that is up: `check.interval_s`, or more where there are so many
     servers that `proxy.max_checks_per_s` requires it. Null like `routing`."""
@@ -1054,6 +1084,10 @@ class Facts(TypedDict):
     """Which part of the servers of all services is listed."""
     certificates: Certificates
     """The certificates for HTTPS."""
+    other_certificates: list[OtherCertificate]
+    """The certificates that the template's own lines load; empty unless `proxy.watch_all` is set."""
+    other_backends: list[OtherBackend]
+    """The backends that are no service; empty unless `proxy.watch_all` is set, and while HAProxy is unreachable."""
     acme: Acme | None
     """The automatic certificates; null unless `acme.enabled` is set."""
     traffic: Reading

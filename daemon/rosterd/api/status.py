@@ -25,6 +25,7 @@ from rosterd.api.exclusions import (
     unused_tags_answer,
 )
 from rosterd.api.manual_notes import notes_answer
+from rosterd.api.other_backends import other_backends_answer
 from rosterd.api.overview import ALL, EVERYTHING, SUSPECT, Cut, Overview, Selection, cut
 from rosterd.api.schema import Ejected, Proxy, Zone
 from rosterd.api.urls import urls_of
@@ -115,6 +116,8 @@ def rows_to_judge(overview: Overview) -> Iterator[tuple[str, schema.Server]]:
         for row in server_rows(report, NOT_ASKED, backend, names):
             if (seen := running.get(row["name"])) and seen.checked and not seen.check_failure:
                 row["check"] = "OK"  # what the figures would say
+            if seen and seen.may_return and (backend.service, seen.name) not in report.health:
+                row["up"] = None  # it is back from maintenance, and no check has failed since
             yield backend.service, row
 
 
@@ -126,9 +129,18 @@ def facts_to_judge(overview: Overview, frame: schema.Facts, rows: Sequence[tuple
     total = sum(len(overview.servers_in(service, SUSPECT)) for service in servers)
     return {
         **frame,
-        "services": [{**each, "servers": servers.get(each["name"], [])} for each in frame["services"]],
+        "services": [_with_rows(overview, each, servers.get(each["name"], [])) for each in frame["services"]],
         "page": {"total": total, "next": "more" if total > len(rows) else None},
     }
+
+
+def _with_rows(overview: Overview, service: schema.Service, rows: list[schema.Server]) -> schema.Service:
+    """Return the service with these rows. A server whose row awaits a check no longer counts as down."""
+    states = service["states"]
+    if unchecked := {row["name"] for row in rows if row["up"] is None}:
+        returning = len(unchecked.intersection(overview.servers_in(service["name"], "down")))
+        states = {**states, "down": states["down"] - returning, "unknown": states["unknown"] + returning}
+    return {**service, "servers": rows, "states": states}
 
 
 def _weight_reason(effective: Effective | None, *, is_set_aside: bool) -> schema.WeightReason:
@@ -224,6 +236,7 @@ class _Known:
     canaries: Mapping[str, schema.Canary]
     degraded: Mapping[str, Errors]
     removed: Collection[str]
+    idle: Collection[str]
 
     @classmethod
     def of(cls, overview: Overview) -> _Known:
@@ -237,7 +250,9 @@ class _Known:
                 own.setdefault(service, []).append(name)
         default = default_service(report.services, report.unrouted)
         settings = {each.name: each for each in report.services}
-        return cls(settings, default, leaving, own, _canaries(overview), overview.degraded, report.removed)
+        return cls(
+            settings, default, leaving, own, _canaries(overview), overview.degraded, report.removed, overview.idle
+        )
 
 
 def _service(
@@ -264,6 +279,7 @@ def _service(
         "canary": known.canaries.get(service),
         "min_servers": min_serving(settings) if settings else 1,
         "expected_up": settings.expected_up if settings else None,
+        "idle": service in known.idle,
         "check_interval_s": settings.check.interval_s * factor if settings else None,
         "check_interval_factor": factor,
         "states": states,
@@ -498,10 +514,12 @@ def status_frame(
 ) -> schema.Facts:
     """Return the whole response except the server rows and the verdict."""
     report, serving = overview.report, overview.serving
-    decision = report.decided
+    decision, idle = report.decided, overview.idle
     added = {main: canary["serving"] for main, canary in _canaries(overview).items()}
     has_enough = all(
-        serving.get(each.name, 0) + added.get(each.name, 0) >= min_serving(each) for each in report.services
+        serving.get(each.name, 0) + added.get(each.name, 0) >= min_serving(each)
+        for each in report.services
+        if each.name not in idle
     )
     return {
         "version": report.version,
@@ -514,6 +532,8 @@ def status_frame(
         "services": services_answer(overview, reading),
         "page": _page(page),
         "certificates": certificates_answer(report.certificates, report.time_of_day),
+        "other_certificates": [_other_certificate(each, report.time_of_day) for each in report.other_certificates],
+        "other_backends": other_backends_answer(report),
         "acme": acme_answer(report.acme),
         "traffic": {
             "age_s": None if reading.at is None else max(0.0, report.age_s(reading.at)),
@@ -644,10 +664,13 @@ def certificates_answer(files: Sequence[CertificateFile], now: float) -> schema.
 
 
 def _certificate(file: CertificateFile, now: float) -> schema.Certificate:
+    return {**_other_certificate(file, now), "names": list(file.names[:MAX_HOST_NAMES])}
+
+
+def _other_certificate(file: CertificateFile, now: float) -> schema.OtherCertificate:
     at = file.expires_at
     return {
         "file": file.file,
-        "names": list(file.names[:MAX_HOST_NAMES]),
         "expires_at": None if at is None else _timestamp(at),
         "expires_in_s": None if at is None else round(at - now),
         "error": file.error,

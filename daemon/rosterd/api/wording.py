@@ -163,6 +163,8 @@ def expects_down(service: schema.Service) -> bool:
 
 def failed_in(service: schema.Service) -> int:
     """Count the servers that are down although they should be up."""
+    if is_idle(service):
+        return sum(state_of(row)[1] is Mood.BAD for row in static_servers(service))
     return 0 if expects_down(service) else states_in(service)["down"]
 
 
@@ -194,12 +196,17 @@ def has_only_canary_up(service: schema.Service) -> bool:
 
 
 def is_removed(service: schema.Service) -> bool:
-    return bool(service.get("removed"))
+    return bool(service.get("removed")) and not is_idle(service)
+
+
+def is_idle(service: schema.Service) -> bool:
+    """True if the service has no members, and `may_be_empty` allows that."""
+    return bool(service.get("idle"))
 
 
 def is_down(service: schema.Service) -> bool:
     """True if the service's requests fail because no server takes them, although one should."""
-    if canary_of(service) or canary_serving(service) or is_removed(service):
+    if canary_of(service) or canary_serving(service) or is_removed(service) or is_idle(service):
         return False
     if service.get("serving") is not None:
         return bool(service["serving"] == 0)
@@ -209,7 +216,7 @@ def is_down(service: schema.Service) -> bool:
 
 def has_too_few(service: schema.Service) -> bool:
     serving = service.get("serving")
-    if serving is None or canary_of(service) or is_removed(service):
+    if serving is None or canary_of(service) or is_removed(service) or is_idle(service):
         return False
     return serving + canary_serving(service) < service["min_servers"]
 
@@ -219,7 +226,7 @@ def has_only_static_up(service: schema.Service) -> bool:
     up = sum(state_of(row)[1] is Mood.GOOD for row in static_servers(service))
     routing = service.get("routing")
     has_match = routing is None or routing["match"] != {}
-    return 0 < up == states_in(service)["up"] and has_match and not is_switched(service)
+    return 0 < up == states_in(service)["up"] and has_match and not (is_switched(service) or is_idle(service))
 
 
 def service_state(service: schema.Service) -> tuple[str, Mood]:
@@ -230,6 +237,7 @@ def service_state(service: schema.Service) -> tuple[str, Mood]:
         (service.get("maintenance"), "maintenance", Mood.WARN),
         (service.get("missing_auth_server"), "no auth server", Mood.BAD),
         (service.get("rollback"), "rolled back", Mood.WARN),
+        (is_idle(service) and not failed_in(service), "idle", Mood.OUT),
     ):
         if applies:
             return state, mood

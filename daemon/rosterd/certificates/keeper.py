@@ -137,7 +137,7 @@ async def loaded_certificates(socket: HAProxySocket, directory: Path) -> Mapping
     large = loaded_by_markers(paths)
     small = [path for path in paths if path not in large and not path.startswith(MARKER)]
     answers = await socket.ask_batch([f"show ssl cert {prefix}{path}" for path in small]) if small else ()
-    return large | {path: _loaded(answer) for path, answer in zip(small, answers, strict=True)}
+    return large | {path: parse_loaded(answer) for path, answer in zip(small, answers, strict=True)}
 
 
 def require_small(old: Loaded | None, new: Certificate | None) -> None:
@@ -186,7 +186,7 @@ async def _ask(socket: HAProxySocket, command: str, success: str) -> None:
         raise CertificateRefused(reply)
 
 
-def _loaded(answer: str) -> Loaded:
+def parse_loaded(answer: str) -> Loaded:
     serial, expiry, fingerprint = (each.search(answer) for each in (_SERIAL, _EXPIRY, _FINGERPRINT))
     return Loaded(
         serial=int(serial[1], 16) if serial else None,

@@ -1,6 +1,6 @@
 """Reading a PEM file with certificate, chain and key: the one place that decides whether they fit together.
 
-Its library takes a moment to import, so only `folder` imports this module, and only where HTTPS is on.
+Its library takes a moment to import, so this module is imported only where there are certificates.
 """
 
 from __future__ import annotations
@@ -64,6 +64,15 @@ def read_certificate(content: bytes, key_file: bytes = b"", issuer_file: bytes =
         return _checked(certificates, _key_in(blocks + _blocks(key_file)))
     except (*_DAMAGED, x509.UnsupportedGeneralNameType):  # the library parses each field when it is first used
         raise BadCertificate("a certificate in it is damaged or incomplete") from None
+
+
+def read_public_part(content: bytes) -> Certificate | None:
+    """Return the first certificate of a file without its key and chain, unchecked; None if there is none."""
+    try:
+        first = _certificates_in(_blocks(content))[0]
+        return _certificate([first], b"", ())
+    except (BadCertificate, IndexError, ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
+        return None
 
 
 def _checked(certificates: list[x509.Certificate], key_der: bytes | None) -> Certificate:

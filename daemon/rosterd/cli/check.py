@@ -26,6 +26,7 @@ from rosterd.config.older_templates import outdated_lines
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
 from rosterd.config.review.sticky_clients import has_own_stickiness
+from rosterd.config.review.unwatched import unwatched_parts
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rule_files import ignored_heads
 from rosterd.config.samples import sample_backends
@@ -65,7 +66,8 @@ def check(settings_file: Path | None, child: RenderChild, *, is_strict: bool = F
     if loaded.notify.is_on:
         from rosterd.cli.notify import checked_receivers  # noqa: PLC0415  without [notify], none of it is loaded
 
-        checked_receivers(loaded.notify)
+        # No error: upgrades depend on this command, and 0.8.0 has accepted these URLs.
+        _warn(checked_receivers(loaded.notify).misread)
     certificates = asyncio.run(Admission().checked(loaded))
     sampled = revision.with_samples()
     samples = [sample_backends(sampled, ()), sample_backends(sampled)]
@@ -87,6 +89,7 @@ def check(settings_file: Path | None, child: RenderChild, *, is_strict: bool = F
     loops = Loops(frozenset(sampled.table.by_name), sampled.variables(samples[1]).services)
     if why := asyncio.run(renderer.separated(sampled, sampled.without_servers, loops)).obstacle:
         click.echo(f"note: each change renders the whole template, which is slow with thousands of servers: {why}")
+    _note_unwatched(sampled, texts[1])
     if obstacles:
         click.echo("rosterd: HAProxy will not start until you remove the causes that are named first above", err=True)
         return ProxyError.exit_code if is_strict else 0
@@ -97,6 +100,14 @@ def check(settings_file: Path | None, child: RenderChild, *, is_strict: bool = F
 def _warn(warnings: Iterable[str]) -> None:
     for warning in warnings:
         click.echo(f"rosterd: warning: {warning}", err=True)
+
+
+def _note_unwatched(revision: ConfigRevision, text: str) -> None:
+    proxy = revision.settings.proxy
+    if proxy.watch_all or not revision.template.has_own_lines:
+        return
+    if parts := dict.fromkeys(unwatched_parts(proxies_in(text), revision.table.by_name, str(proxy.tls_dir))):
+        click.echo(f"note: the status and the alerts do not watch {', '.join(parts)}: set watch_all = true in [proxy]")
 
 
 def _stale_mounts(settings_file: Path | None, template_file: Path) -> list[str]:

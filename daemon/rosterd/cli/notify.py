@@ -20,14 +20,14 @@ from rosterd.system.file_reader import FilesHang, read_within
 
 
 def checked_receivers(settings: NotifySettings) -> Receivers:
-    """Return the receivers. Raises `SettingsError` with each URL or file that cannot be used."""
+    """Return the receivers. Raises `SettingsError` with each URL or file that is a mistake."""
     try:
         read = read_within(partial(read_receivers, settings))
     except FilesHang as error:
         raise SettingsError((f"the files that [notify] names: {error}",)) from error
     receivers = asyncio.run(checked_by_apprise(read))
     if receivers.mistakes:
-        raise SettingsError(receivers.mistakes)
+        raise SettingsError((*receivers.mistakes, *receivers.misread))
     return receivers
 
 
@@ -36,13 +36,16 @@ def send_test(settings_file: Path | None) -> int:
     settings = load_notify(settings_file)
     if not settings.is_on:
         raise SettingsError(("notify: there is no receiver: add a section [notify] with urls_file or urls",))
-    errors = asyncio.run(_try_each(checked_receivers(settings), load_serf(settings_file)))
+    receivers = checked_receivers(settings)
+    for refusal in receivers.misread:
+        click.echo(f"rosterd: {refusal}", err=True)
+    errors = asyncio.run(_try_each(receivers, load_serf(settings_file)))
     for attempt, error in errors.items():
         if error:
             click.echo(f"rosterd: {attempt} has failed: {error}", err=True)
         else:
             click.echo(f"{attempt} was accepted")
-    return 1 if any(errors.values()) else 0
+    return 1 if receivers.misread or any(errors.values()) else 0
 
 
 async def _try_each(receivers: Receivers, serf: SerfSettings) -> dict[str, str]:
@@ -51,7 +54,8 @@ async def _try_each(receivers: Receivers, serf: SerfSettings) -> dict[str, str]:
     attempts = {f"{each.place}: the message": sender.send(each.url, message) for each in receivers.of_messages}
     if heartbeat := receivers.of_heartbeat:
         attempts[f"{heartbeat.place}: the heartbeat of {name}"] = sender.fetch(heartbeat.url_for(name))
-    return dict(zip(attempts, await asyncio.gather(*attempts.values()), strict=True))
+    results = await asyncio.gather(*attempts.values())
+    return {attempt: result.error for attempt, result in zip(attempts, results, strict=True)}
 
 
 async def _balancer_name(serf: SerfSettings) -> str:

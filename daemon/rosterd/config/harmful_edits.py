@@ -9,6 +9,7 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 
 from rosterd.config.revision import ConfigRevision
+from rosterd.escaping import first_few
 from rosterd.members.table import Table
 from rosterd.model import Member
 from rosterd.policy.candidates import Ports, moved_servers
@@ -86,7 +87,7 @@ def _lost_sites(sites: _Sites, new: Settings) -> str:
     lost = [f"{host}{path}" for host, path in routes if named.isdisjoint(enclosing_hosts(host))]
     if not lost:
         return ""
-    shown = ", ".join(lost[:MAX_NAMES]) + (f" and {len(lost) - MAX_NAMES} more" if lost[MAX_NAMES:] else "")
+    shown = first_few(lost, MAX_NAMES)
     return (
         f"declared: no block would match {shown}, which members serve: add a block that allows them, such as "
         'hosts = ["*"]; to close them on purpose, give that block max_services = 0'

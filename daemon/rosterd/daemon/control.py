@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from rosterd import __version__
+from rosterd.certificates.other_certificates import OtherCertificates
 from rosterd.certificates.provider import CertificateProvider
 from rosterd.daemon.disk_watch import DiskWatch
 from rosterd.daemon.lifecycle import Part
@@ -28,6 +29,7 @@ class Control:
     reconciler: Reconciler
     steering: SteeringController
     certificates: CertificateProvider
+    other_certificates: OtherCertificates
     disks: DiskWatch
     mounts: MountWatch
     notifications: Notifications
@@ -42,6 +44,7 @@ class Control:
             partial(self.certificates.keeper.run, partial(self.reconciler.wake, "file")),
             self.certificates.acme.run,
             self.certificates.acme.run_checks,
+            self.other_certificates.run,
             self.disks.run,
             self.mounts.run,
             partial(self.feed.serve, self.steering.canaries),
@@ -113,6 +116,8 @@ class Control:
             uses_routes=revision.template.uses_routes,
             keeps_counters=settings.proxy.keep_counters,
             certificates=self.certificates.keeper.files,
+            watches_all=settings.proxy.watch_all,
+            other_certificates=self.other_certificates.files,
             acme=self.certificates.acme.schedule(),
             time_of_day=self.certificates.keeper.time_of_day(),
             check_interval_factors=decider.check_interval_factors,

@@ -10,8 +10,10 @@ from typing import TYPE_CHECKING, Final
 from rosterd.escaping import shown_name
 from rosterd.members.missing import SHOWN_AFTER_S
 from rosterd.model import Status
+from rosterd.proxy.referenced_files.tracker import FileTracker
 from rosterd.reconcile.reconciler import Reconciler
 from rosterd.settings.notify import NotifySettings
+from rosterd.steering.error_watch import ErrorWatch
 from rosterd.system.event_loop import next_time
 
 if TYPE_CHECKING:
@@ -25,8 +27,8 @@ MAX_VERDICT_AGE_S: Final = 120.0
 
 
 class Notifications:
-    def __init__(self, reconciler: Reconciler) -> None:
-        self._reconciler = reconciler
+    def __init__(self, reconciler: Reconciler, errors: ErrorWatch, referenced: FileTracker) -> None:
+        self._reconciler, self._errors, self._referenced = reconciler, errors, referenced
         self._messenger: Messenger | None = None
 
     @property
@@ -35,7 +37,7 @@ class Notifications:
         return self._messenger.error if self._messenger else ""
 
     async def run(self, problems: ProblemWatch) -> None:
-        while not self._settings().is_on or problems.current is None:
+        while not self._settings().is_on or problems.latest is None:
             now = time.monotonic()
             await asyncio.sleep(next_time(now, POLL_EVERY_S) - now)
         await asyncio.to_thread(importlib.import_module, "rosterd.notify.messenger")  # the loop goes on meanwhile
@@ -45,7 +47,9 @@ class Notifications:
         balancer = BalancerAccess(
             settings=self._settings,
             name=self._name,
-            problems=lambda: problems.current,
+            survey=lambda: problems.latest,
+            responses=lambda: self._errors.since_degraded,
+            watched_files=lambda: self._referenced.references if self._referenced.is_watching else (),
             has_fresh_failure=self._has_fresh_failure,
             is_working=lambda: self._is_working(problems),
         )
@@ -69,5 +73,5 @@ class Notifications:
     def _is_working(self, problems: ProblemWatch) -> bool:
         haproxy = self._reconciler.haproxy
         haproxy_responds = haproxy.running is not None and not haproxy.reachability.error
-        finds_problems = time.monotonic() < problems.looked_at + MAX_VERDICT_AGE_S
+        finds_problems = time.monotonic() < problems.polled_at + MAX_VERDICT_AGE_S
         return self._reconciler.is_alive and haproxy_responds and finds_problems

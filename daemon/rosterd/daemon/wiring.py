@@ -19,6 +19,7 @@ from rosterd.api.further_lines import FurtherLines, open_lines, with_further, wi
 from rosterd.api.node_use import CheckTiming, server_names, use_of, wanted_servers
 from rosterd.certificates.admission import Admission, without_https
 from rosterd.certificates.keeper import CertificateKeeper
+from rosterd.certificates.other_certificates import OtherCertificates
 from rosterd.certificates.provider import CertificateProvider
 from rosterd.config.edits import Edits
 from rosterd.config.files import Sources, template_within
@@ -153,8 +154,20 @@ def build_control(deps: Dependencies) -> Control:
     certificates = CertificateProvider(CertificateKeeper(deps.runtime, deps.clock, time.time), balancers)
     reconciler: Reconciler = Reconciler(deps, state, feed, steering, certificates)
     disks = DiskWatch(deps.edits.rollout.newest.settings.proxy)
-    mounts, notifications = MountWatch(deps.edits, deps.installer.referenced), Notifications(reconciler)
-    control: Control = Control(reconciler, steering, certificates, disks, mounts, notifications, feed, deps.clock)
+    rollout, referenced = deps.edits.rollout, deps.installer.referenced
+    control: Control = Control(
+        reconciler=reconciler,
+        steering=steering,
+        certificates=certificates,
+        other_certificates=OtherCertificates(
+            lambda: rollout.last_good_or_candidate.settings.proxy, deps.runtime, state.haproxy, referenced
+        ),
+        disks=disks,
+        mounts=MountWatch(deps.edits, referenced),
+        notifications=Notifications(reconciler, steering.errors, referenced),
+        feed=feed,
+        clock=deps.clock,
+    )
     return control
 
 

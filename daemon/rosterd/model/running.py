@@ -23,6 +23,11 @@ def probe_id(server_id: int) -> int:
     return (server_id + 2**30) % (WAIT_SERVER_ID - 1) + 1
 
 
+def is_internal_backend(name: str) -> bool:
+    """Return whether the shipped fragments write this backend for their own use."""
+    return name.startswith("rosterd:") or name.endswith(":certificate")
+
+
 class CheckFailure(StrEnum):
     """Why a health check failed. The values are for people, and may change."""
 

@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final
 
+from rosterd.api import wording
 from rosterd.api.problems import kinds
 from rosterd.api.problems.kinds import Problem
-from rosterd.notify.incidents import Finding, Key, Observation
+from rosterd.escaping import first_few
+from rosterd.notify.endings import MAX_NAMED, ending_of, is_about_servers
+from rosterd.notify.evidence import Evidence
+from rosterd.notify.incidents import MAX_NAMES, Finding, Incidents, Key, Observation
 
 _SYMPTOMS: Final = (kinds.DOWN, kinds.DEGRADED, kinds.GUARD)
 _HIDING_OTHERS: Final = (kinds.HAPROXY, kinds.NOT_READY)
@@ -15,21 +20,36 @@ MAX_LINES: Final = 3
 
 
 def observation_of(
-    problems: Sequence[Problem], elapsed_s: float, time_of_day: float, *, has_fresh_failure: bool
+    seen: Evidence, known: Incidents, elapsed_s: float, time_of_day: float, *, has_fresh_failure: bool
 ) -> Observation:
-    """Return the problems that fail `status --check`. Those with one key are lines of one finding."""
-    by_key: dict[Key, list[Problem]] = {}
-    for problem in problems:
-        if problem.fails_check:
-            by_key.setdefault(problem.key, []).append(problem)
+    """Return the present problems, and what has become of the announced ones that have vanished."""
+    findings = findings_in(seen)
+    vanished = {key: each for key, each in known.by_key.items() if each.announced and key not in findings}
+    endings = {key: ending_of(replace(each.latest.finding, names=each.names), seen) for key, each in vanished.items()}
     return Observation(
-        findings={key: _finding(lines) for key, lines in by_key.items()},
+        findings=findings,
         elapsed_s=elapsed_s,
         time_of_day=time_of_day,
-        is_complete=not any(each.kind in _HIDING_OTHERS for each in problems),
-        long_lost={each.key for each in problems if each.kind == kinds.LONG_MISSING},
+        is_complete=not any(each.kind in _HIDING_OTHERS for each in seen.problems),
+        endings={key: ending for key, ending in endings.items() if ending},
+        hidden={key for key, ending in endings.items() if ending is None},
+        muted={key for key in known.by_key if _is_muted(key, seen)},
         has_fresh_failure=has_fresh_failure,
     )
+
+
+def findings_in(seen: Evidence) -> dict[Key, Finding]:
+    """Return the problems that fail `status --check`. Those with one key are lines of one finding."""
+    by_key: dict[Key, list[Problem]] = {}
+    for problem in seen.problems:
+        if problem.fails_check and not _is_muted(problem.key, seen):
+            by_key.setdefault(problem.key, []).append(problem)
+    return {key: _with_service(_finding(lines), seen) for key, lines in by_key.items()}
+
+
+def _is_muted(key: Key, seen: Evidence) -> bool:
+    kind, subject = key
+    return is_about_servers(kind) and subject in seen.closed
 
 
 def _finding(lines: Sequence[Problem]) -> Finding:
@@ -47,4 +67,22 @@ def _finding(lines: Sequence[Problem]) -> Finding:
         headline=worst.kind.health[0].format(subject=worst.subject, detail=worst.detail) if worst.kind.health else "",
         is_lost_machine=worst.kind == kinds.MISSING,
         is_about_messages=worst.kind == kinds.MESSAGE_WAITS,
+        names=tuple(name for each in lines for name in each.names)[:MAX_NAMES],
     )
+
+
+def _with_service(finding: Finding, seen: Evidence) -> Finding:
+    """Add what a reader of the status has in its table of servers, and a reader of a message lacks."""
+    name = finding.subject
+    match finding.kind:
+        case kinds.DOWN.word:  # the status counts the servers of all services
+            service = seen.services[name]
+            servers = wording.counted(wording.states_in(service).total(), "server")
+            return replace(finding, headline=f"{name}: {wording.failed_in(service)} of {servers} down")
+        case kinds.TOO_FEW.word | kinds.TOO_MANY.word:
+            up = first_few(seen.servers_in(name, "up"), MAX_NAMED) or "none"
+            return replace(finding, text=f"{finding.text} (up: {up})")
+        case kinds.DEGRADED.word if degraded := seen.services[name]["degraded"]:
+            return replace(finding, error_limit=degraded["limit"])
+        case _:
+            return finding

@@ -3,9 +3,10 @@
 - A problem is news once it has lasted `after_s`, and again if it gets worse. Its end is news after the same time.
 - A problem that comes back within `MEMORY_S` is the same incident. Its short spells add up, and its end has to outlast
   its pauses so far. So flapping makes a few messages.
+- A problem that is only hidden has not ended. One of a closed site is news only after the site has opened.
 - News waits for other news that is on its way, so that one cause makes one message.
 
-Durations are sums of the time between observations. The time of day is only shown, so setting the clock has no effect.
+Durations are sums of the time between observations. So setting the clock has no effect on a running daemon.
 """
 
 from __future__ import annotations
@@ -29,6 +30,8 @@ PERSISTENT_SPELLS, PERSISTENT_S = 10, 1800.0
 FOUND_AGAIN_WITHIN_S: Final = 120.0
 """A new daemon needs time to find some problems again, such as a degraded service."""
 
+MAX_NAMES: Final = 100
+
 Key: TypeAlias = tuple[str, str]
 """The kind and the subject of a problem."""
 
@@ -47,10 +50,23 @@ class Finding:
     is_lost_machine: bool = False
     is_about_messages: bool = False
     headline: str = ""
+    names: tuple[str, ...] = ()
+    """The servers or members that have the problem."""
+    error_limit: float = 0.0
+    """The share of errors that a degraded service has exceeded."""
 
     @property
     def key(self) -> Key:
         return self.kind, self.subject
+
+
+@dataclass(frozen=True, slots=True)
+class Ending:
+    """What has become of a problem. The text's first clause, up to a semicolon, can be a title."""
+
+    text: str
+    is_well: bool
+    """There is evidence that the subject works."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +77,12 @@ class Notice:
     began_at: float
     spells: int = 1
     ended_at: float | None = None
+    ending: Ending | None = None
+    """0.8.0 has stored ends without one."""
+    first_text: str = ""
+    """The first cause. A later text may have only its effect, or the recovery."""
+    accepted_by: tuple[str, ...] = ()
+    """In an outbox, the ids of the URL's recipients that have it already."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,8 +94,11 @@ class Observation:
     time_of_day: float
     is_complete: bool = True
     """False if problems may be hidden, as those of services are while HAProxy does not respond."""
-    long_lost: Collection[Key] = ()
-    """Machines that no longer fail the check, although they have not returned."""
+    endings: Mapping[Key, Ending] = field(default_factory=dict)
+    hidden: Collection[Key] = ()
+    """Announced problems that no longer fail the check, although they may last."""
+    muted: Collection[Key] = ()
+    """Known problems of sites that are closed."""
     has_fresh_failure: bool = False
     """A member has just failed, so the status may soon name a lost machine."""
 
@@ -84,6 +109,16 @@ class Announcement:
 
     notice: Notice
     group: float
+
+
+@dataclass(frozen=True, slots=True)
+class Pending:
+    """A problem that is not news yet. It is stored, or a daemon that keeps dying would never send it."""
+
+    notice: Notice
+    lasted_s: float
+    waited_s: float
+    seen_at: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +135,10 @@ class Incident:
     announced: Announcement | None = None
     is_inherited: bool = False
     """An earlier daemon has announced it, and this one has not seen it yet."""
+    was_muted: bool = False
+    """Its site was closed after the announcement, so it is news again if it lasts."""
+    names: tuple[str, ...] = ()
+    """All servers or members that have had the problem since it was announced."""
 
     @property
     def is_present(self) -> bool:
@@ -116,11 +155,20 @@ class Incidents:
     def announced(self) -> tuple[Announcement, ...]:
         return tuple(each.announced for each in self.by_key.values() if each.announced)
 
+    def pending(self, time_of_day: float) -> tuple[Pending, ...]:
+        untold = (each for each in self.by_key.values() if each.is_present and each.announced is None)
+        return tuple(Pending(each.latest, each.present_s, self.waited_s, time_of_day) for each in untold)
 
-def inherit(announced: Iterable[Announcement]) -> Incidents:
+
+def inherit(announced: Iterable[Announcement], pending: Iterable[Pending] = (), time_of_day: float = 0.0) -> Incidents:
     """Return the incidents with which a daemon goes on where the last one has stopped."""
-    inherited = (Incident(each.notice, has_lasted=True, announced=each, is_inherited=True) for each in announced)
-    return Incidents({each.latest.finding.key: each for each in inherited})
+    recent = [each for each in pending if time_of_day - each.seen_at < MEMORY_S]
+    inherited = [Incident(each.notice, steady_s=each.lasted_s, present_s=each.lasted_s) for each in recent]
+    for each in announced:
+        names = each.notice.finding.names
+        inherited.append(Incident(each.notice, has_lasted=True, announced=each, is_inherited=True, names=names))
+    waited_s = max((each.waited_s for each in recent), default=0.0)
+    return Incidents({each.latest.finding.key: each for each in inherited}, waited_s)
 
 
 def advance(before: Incidents, seen: Observation, after_s: float) -> tuple[Incidents, tuple[Notice, ...]]:
@@ -129,7 +177,7 @@ def advance(before: Incidents, seen: Observation, after_s: float) -> tuple[Incid
     for key in _faded_symptoms(incidents, after_s):
         del incidents[key]
     raised = [key for key, each in incidents.items() if _is_new_or_worse(each)]
-    ended = [key for key, each in incidents.items() if _has_ended(each, after_s)]
+    ended = [key for key, each in incidents.items() if seen.is_complete and _has_ended(each, after_s)]
     if not raised and not ended:
         return Incidents(incidents), ()
 
@@ -143,11 +191,12 @@ def advance(before: Incidents, seen: Observation, after_s: float) -> tuple[Incid
     news = []
     for key in raised:
         notice = replace(incidents[key].latest, ended_at=None)
-        incidents[key] = replace(incidents[key], announced=Announcement(notice, group=seen.time_of_day))
+        announced = Announcement(notice, group=seen.time_of_day)
+        incidents[key] = replace(incidents[key], announced=announced, was_muted=False, names=notice.finding.names)
         news.append(notice)
     for key in ended:
+        news.append(_end_of(incidents[key], seen.endings.get(key)))
         incidents[key] = _closed(incidents[key])
-        news.append(incidents[key].latest)
     return Incidents(incidents), tuple(news)
 
 
@@ -159,11 +208,21 @@ def _observed(before: Mapping[Key, Incident], seen: Observation, after_s: float)
     for key, known in before.items():
         if key in seen.findings:
             continue
-        is_gone = seen.is_complete and key not in seen.long_lost
-        incident = _absent(known, seen) if is_gone else known
-        if incident.has_lasted or incident.steady_s < MEMORY_S:
+        if key in seen.muted and known.announced is None:
+            continue
+        incident = _not_found(known, seen)
+        if incident.announced or incident.has_lasted or incident.steady_s < MEMORY_S:
             incidents[key] = incident
     return incidents
+
+
+def _not_found(incident: Incident, seen: Observation) -> Incident:
+    key, lasting = incident.latest.finding.key, replace(incident.latest, ended_at=None)
+    if key in seen.muted:
+        return Incident(lasting, announced=incident.announced, was_muted=True, names=incident.names)
+    if not seen.is_complete:
+        return incident
+    return replace(incident, latest=lasting) if key in seen.hidden else _absent(incident, seen)
 
 
 def _unseen_s(finding: Finding) -> float:
@@ -172,7 +231,8 @@ def _unseen_s(finding: Finding) -> float:
 
 
 def _new(finding: Finding, seen: Observation) -> Incident:
-    return Incident(Notice(finding, seen.time_of_day - _unseen_s(finding)), steady_s=_unseen_s(finding))
+    notice = Notice(finding, seen.time_of_day - _unseen_s(finding), first_text=finding.text)
+    return Incident(notice, steady_s=_unseen_s(finding))
 
 
 def _present(incident: Incident, finding: Finding, seen: Observation) -> Incident:
@@ -183,12 +243,14 @@ def _present(incident: Incident, finding: Finding, seen: Observation) -> Inciden
         present_s=incident.present_s + seen.elapsed_s,
         age_s=incident.age_s + seen.elapsed_s,
         is_inherited=False,
+        names=tuple(dict.fromkeys((*incident.names, *finding.names)))[-MAX_NAMES:],
     )
     if incident.is_present or (incident.is_inherited and incident.announced):
         return replace(updated, steady_s=incident.steady_s + seen.elapsed_s)
     # It has come back.
-    if incident.announced is None and incident.present_s == 0:
-        latest = replace(latest, began_at=seen.time_of_day - _unseen_s(finding))
+    adds_up = incident.present_s > 0 and latest.spells + 1 >= FLAPPING_SPELLS
+    if incident.announced is None and not adds_up:
+        latest = replace(latest, began_at=seen.time_of_day - _unseen_s(finding), first_text=finding.text)
     longest_pause_s = max(incident.longest_pause_s, incident.steady_s)
     return replace(
         updated,
@@ -215,6 +277,8 @@ def _has_lasted(incident: Incident, after_s: float) -> bool:
 def _is_new_or_worse(incident: Incident) -> bool:
     if incident.announced is None:
         return incident.has_lasted
+    if incident.was_muted:
+        return incident.has_lasted and incident.is_present
     return incident.is_present and incident.latest.finding.severity > incident.announced.notice.finding.severity
 
 
@@ -222,9 +286,15 @@ def _has_ended(incident: Incident, after_s: float) -> bool:
     return incident.announced is not None and not incident.is_present and _news_in_s(incident, after_s) <= 0
 
 
+def _end_of(incident: Incident, ending: Ending | None) -> Notice:
+    """Return the news of an end. It recalls the problem as it was announced, and not its last moment."""
+    told = incident.announced.notice if incident.announced else incident.latest
+    return replace(incident.latest, finding=told.finding, ending=ending)
+
+
 def _closed(incident: Incident) -> Incident:
     """Return an incident that has ended. Its spells and pauses still count if it comes back."""
-    return replace(incident, announced=None, has_lasted=False, present_s=0.0, age_s=0.0)
+    return replace(incident, announced=None, has_lasted=False, was_muted=False, present_s=0.0, age_s=0.0)
 
 
 def _faded_symptoms(incidents: Mapping[Key, Incident], after_s: float) -> list[Key]:

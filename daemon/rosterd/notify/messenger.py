@@ -8,19 +8,22 @@ from __future__ import annotations
 import asyncio
 import socket
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
 import structlog
 
-from rosterd.api.problems.kinds import Problem
+from rosterd.api.problems.survey import Survey
+from rosterd.model.counters import Sample
 from rosterd.notify import sender
+from rosterd.notify.evidence import Evidence
 from rosterd.notify.findings import observation_of
-from rosterd.notify.incidents import Incidents, advance, inherit
+from rosterd.notify.incidents import Incidents, Pending, advance, inherit
 from rosterd.notify.outbox import Outbox
 from rosterd.notify.receivers import Receiver, Receivers, checked_by_apprise, read_receivers
+from rosterd.notify.situation import situation_of
 from rosterd.notify.store import Store, Stored
 from rosterd.notify.wording import message_of
 from rosterd.settings.notify import NotifySettings
@@ -33,17 +36,21 @@ TICK_S: Final = 1.0
 HEARTBEAT_EVERY_S: Final = 60.0
 CHECK_AGAIN_S: Final = 60.0
 """Refused URLs are checked again, since the machine may only have lacked the memory for that."""
+STORE_PENDING_EVERY_S: Final = 10.0
+"""A daemon that has just started stores them at each tick, since it may die again soon."""
 START_S: Final = 15.0
 """For this long, a new daemon may be without its agent and HAProxy, however short `after_s` is."""
 
 
 @dataclass(frozen=True, slots=True)
 class BalancerAccess:
-    """What the messenger reads of the daemon. `name` is empty, and `problems` None, until they are known."""
+    """What the messenger reads of the daemon. `name` is empty, and `survey` None, until they are known."""
 
     settings: Callable[[], NotifySettings]
     name: Callable[[], str]
-    problems: Callable[[], Sequence[Problem] | None]
+    survey: Callable[[], Survey | None]
+    responses: Callable[[], Mapping[str, Sample]]
+    watched_files: Callable[[], Container[str]]
     has_fresh_failure: Callable[[], bool]
     is_working: Callable[[], bool]
 
@@ -55,6 +62,9 @@ class Messenger:
         self._known_name = ""
         self._receivers = Receivers()
         self._incidents = Incidents()
+        self._evidence: Evidence | None = None
+        self._pending: tuple[Pending, ...] = ()
+        self._pending_due_at = 0.0
         self._outboxes: dict[str, Outbox] = {}
         self._sending: set[str] = set()
         self._may_have_changed = asyncio.Event()
@@ -64,7 +74,7 @@ class Messenger:
         """Why messages do not get out; empty if they do."""
         errors = {each.place: self._outboxes[each.id].error for each in self._receivers.of_messages}
         failures = (f"the receiver in {place}: {error}" for place, error in errors.items() if error)
-        return "; ".join((*self._receivers.mistakes, *failures))
+        return "; ".join((*self._receivers.mistakes, *self._receivers.misread, *failures))
 
     async def run(self) -> None:
         await self._restore()
@@ -95,15 +105,22 @@ class Messenger:
 
     def _observe(self, elapsed_s: float) -> None:
         self._known_name = self._balancer.name() or self._known_name
-        problems = self._balancer.problems()
-        if problems is None:
+        survey = self._balancer.survey()
+        if survey is None:
             return
+        if self._evidence is None or self._evidence.status is not survey.status:
+            self._evidence = Evidence.of(survey, self._balancer.responses(), self._balancer.watched_files())
         # The question goes through all members, which a healthy balancer is spared.
         has_fresh_failure = bool(self._incidents.by_key) and self._balancer.has_fresh_failure()
-        seen = observation_of(problems, elapsed_s, time.time(), has_fresh_failure=has_fresh_failure)
+        seen = observation_of(
+            self._evidence, self._incidents, elapsed_s, time.time(), has_fresh_failure=has_fresh_failure
+        )
         if self._is_starting and not seen.is_complete:
             return
         self._incidents, news = advance(self._incidents, seen, self._balancer.settings().after_s)
+        if news or self._is_starting or self._clock() >= self._pending_due_at:
+            self._pending = self._incidents.pending(seen.time_of_day)
+            self._pending_due_at = self._clock() + STORE_PENDING_EVERY_S
         if news:
             self._outboxes = {receiver: outbox.with_news(news) for receiver, outbox in self._outboxes.items()}
 
@@ -114,21 +131,26 @@ class Messenger:
                 self._sending.add(receiver.id)
                 tasks.create_task(self._deliver(receiver, outbox))
 
-    async def _deliver(self, receiver: Receiver, sent: Outbox) -> None:
-        message = message_of(self._name, sent.notices)
-        error = await sender.send(receiver.url, message)
+    async def _deliver(self, receiver: Receiver, due: Outbox) -> None:
+        error = ""
+        for batch in due.batches():
+            message = message_of(self._name, batch, situation_of(self._evidence) if self._evidence else None)
+            result = await sender.send(receiver.url, message, skipped=batch[0].accepted_by)
+            outbox = self._outboxes.get(receiver.id)
+            if outbox is None:  # an edit has removed the receiver meanwhile
+                break
+            if result.error:
+                error = error or result.error
+                self._outboxes[receiver.id] = outbox.after_partial_success(batch, result.accepted_by)
+            else:
+                self._outboxes[receiver.id] = outbox.after_success(batch)
+                log.info("message.sent", receiver=receiver.place, title=message.title)
+            self._may_have_changed.set()
         self._sending.remove(receiver.id)
-        outbox = self._outboxes.get(receiver.id)
-        if outbox is None:  # an edit has removed the receiver meanwhile
-            return
-        if error:
-            self._outboxes[receiver.id] = outbox.after_failure(error, self._clock())
-            if error != outbox.error:
+        if error and receiver.id in self._outboxes:
+            self._outboxes[receiver.id] = self._outboxes[receiver.id].after_failure(error, self._clock())
+            if error != due.error:
                 log.warning("message.failed", receiver=receiver.place, error=error, effect="it is tried again")
-        else:
-            self._outboxes[receiver.id] = outbox.after_success(sent.notices)
-            log.info("message.sent", receiver=receiver.place, title=message.title)
-        self._may_have_changed.set()
 
     # --- the heartbeat ----------------------------------------------------------------------------------------------
 
@@ -140,7 +162,7 @@ class Messenger:
             if receiver is None or self._clock() < due_at or not self._is_all_working():
                 continue
             due_at = self._clock() + HEARTBEAT_EVERY_S - TICK_S / 2
-            error = await sender.fetch(receiver.url_for(self._name))
+            error = (await sender.fetch(receiver.url_for(self._name))).error
             if error and error != last_error:
                 log.warning("heartbeat.failed", receiver=receiver.place, error=error)
             last_error = error
@@ -165,10 +187,11 @@ class Messenger:
 
     def _take(self, found: Receivers) -> None:
         """Use new receivers. After an edit with a mistake, the earlier ones stay, so that somebody hears of it."""
-        if found.mistakes and self._receivers.of_messages:
-            self._receivers = replace(self._receivers, mistakes=found.mistakes)
+        if (found.mistakes or found.misread) and self._receivers.of_messages:
+            self._receivers = replace(self._receivers, mistakes=found.mistakes, misread=found.misread)
             return
-        lasting = (each.notice for each in self._incidents.announced if not each.notice.finding.is_about_messages)
+        audible = (each.announced for each in self._incidents.by_key.values() if each.announced and not each.was_muted)
+        lasting = (each.notice for each in audible if not each.notice.finding.is_about_messages)
         of_newcomer = Outbox().with_news(lasting)
         outboxes = {each.id: self._outboxes.get(each.id, of_newcomer) for each in found.of_messages}
         self._outboxes = self._outboxes | outboxes if found.mistakes else outboxes
@@ -183,7 +206,8 @@ class Messenger:
             _log_store_error(str(error))
             return
         self._known_name = stored.balancer
-        self._incidents = inherit(stored.announced)
+        self._incidents = inherit(stored.announced, stored.pending, time.time())
+        self._pending = stored.pending
         self._outboxes = dict(stored.outboxes)
 
     async def _keep_stored(self) -> None:
@@ -193,7 +217,7 @@ class Messenger:
             self._may_have_changed.clear()
             # Monotonic time means nothing after a reboot, so the next daemon tries at once.
             outboxes = {key: replace(each, retry_at=0.0, backoff_s=0.0) for key, each in self._outboxes.items()}
-            stored = Stored(self._known_name, self._incidents.announced, outboxes)
+            stored = Stored(self._known_name, self._incidents.announced, outboxes, self._pending)
             if stored == written:
                 continue
             try:

@@ -54,6 +54,8 @@ class Receivers:
     of_messages: tuple[Receiver, ...] = ()
     of_heartbeat: Receiver | None = None
     mistakes: tuple[str, ...] = ()
+    misread: tuple[str, ...] = ()
+    """The mistakes that Apprise itself lets pass."""
 
 
 def read_receivers(settings: NotifySettings) -> Receivers:
@@ -71,9 +73,16 @@ async def checked_by_apprise(read: Receivers) -> Receivers:
     """Return the receivers without those that Apprise cannot use. Nothing is sent."""
     if not read.of_messages:
         return read
-    errors = await sender.check([each.url for each in read.of_messages])
-    usable, mistakes = _sort_out(zip(read.of_messages, errors, strict=True))
-    return replace(read, of_messages=tuple(usable), mistakes=(*read.mistakes, *mistakes))
+    results = await sender.check([each.url for each in read.of_messages])
+    usable, mistakes, misread = [], [], []
+    for receiver, result in zip(read.of_messages, results, strict=True):
+        if not result.error or result.is_cut_short:  # an overloaded machine must not lose its messages
+            usable.append(receiver)
+        if result.is_misread:
+            misread.append(f"{receiver.place}: {result.error}")
+        elif result.error:
+            mistakes.append(f"{receiver.place}: {result.error}")
+    return replace(read, of_messages=tuple(usable), mistakes=(*read.mistakes, *mistakes), misread=tuple(misread))
 
 
 def _read_heartbeat(settings: NotifySettings) -> tuple[Receiver | None, list[str]]:

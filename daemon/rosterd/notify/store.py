@@ -17,7 +17,7 @@ from typing import Final
 
 from pydantic import TypeAdapter
 
-from rosterd.notify.incidents import Announcement
+from rosterd.notify.incidents import Announcement, Pending
 from rosterd.notify.outbox import Outbox
 from rosterd.system.stored_json import StoredJson
 
@@ -29,6 +29,7 @@ class Stored:
     balancer: str = ""
     announced: tuple[Announcement, ...] = ()
     outboxes: Mapping[str, Outbox] = field(default_factory=dict)
+    pending: tuple[Pending, ...] = ()
 
 
 SPARE_BYTES: Final = 128 * 1024

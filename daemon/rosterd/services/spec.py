@@ -448,6 +448,11 @@ class ServiceSettings(Section):
         "primary passes the check. With that many up, the others are no problem for the status and the alerts; fewer "
         "or more are one. It does not change where requests go. By default, all servers should be up",
     )
+    may_be_empty: Annotated[bool, TAG_SWITCH] = Field(
+        False,
+        description="The service may have no members, as one that runs only at night. It is then idle, and no problem "
+        "for the status and the alerts. A member that fails its health check still is one",
+    )
     canary_of: Annotated[str | None, honoured(".canary_of"), SINGULAR] = Field(
         None,
         min_length=1,

@@ -339,6 +339,12 @@ class ProxySettings(Section):
         description="Keep HAProxy's counters of requests, errors and bytes over reloads, for HAProxy 3.0 and newer; an "
         "older one rejects the configuration. If false, they begin at zero after each reload",
     )
+    watch_all: bool = Field(
+        False,
+        description="Also watch the backends of a custom template that are no service, and the certificates that its "
+        "own lines load. A backend that has lost all servers is then critical, and a certificate that expires within "
+        "three days is a warning",
+    )
     stderr_file: FilePath | None = Field(
         None,
         description="File in which HAProxy's supervisor stores HAProxy's standard error. rosterd reads the reason of "

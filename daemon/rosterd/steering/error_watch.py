@@ -6,7 +6,7 @@ from collections.abc import Container, Iterable, Mapping
 
 import structlog
 
-from rosterd.model.counters import NOTHING, Sample
+from rosterd.model.counters import NOTHING, Sample, total
 from rosterd.releases.degradation import NO_ERRORS, Errors, errors_after
 from rosterd.releases.evidence import Usual
 from rosterd.services.spec import ServiceSettings
@@ -19,6 +19,8 @@ class ErrorWatch:
         self.degraded: Mapping[str, Errors] = {}
         self.usual: Mapping[str, Usual] = {}
         """What each service that has had requests answers when all is well, for the verdict on its next version."""
+        self.since_degraded: Mapping[str, Sample] = {}
+        """The requests of each service since it was last seen to be degraded or out, or else since the start."""
         self.distorted: Container[str] = ()
         """An input: the services whose samples are not what clients have got."""
         self._noted_at: float | None = None
@@ -48,7 +50,19 @@ class ErrorWatch:
                 degraded[name] = errors
             if errors.is_degraded != (name in self.degraded):
                 _log(name, errors)
-        self.degraded, self._errors, self._were_out = degraded, found, out
+        self.degraded, self._errors = degraded, found
+        self._count_since_degraded((each.name for each in services if each.name not in out), samples)
+        self._were_out = out
+
+    def _count_since_degraded(self, services: Iterable[str], samples: Mapping[str, Sample]) -> None:
+        counts = {}
+        for name in services:
+            before, sample = self.since_degraded.get(name, NOTHING), samples.get(name)
+            if sample is None or name in self._were_out or name in self.distorted:
+                counts[name] = before
+            elif not (name in self.degraded and sample.errors):
+                counts[name] = total((before, sample))
+        self.since_degraded = counts
 
     def _note_usual(
         self, services: Iterable[ServiceSettings], samples: Mapping[str, Sample], out: Container[str], now: float

@@ -83,7 +83,7 @@ def test_problem_does_not_end_while_the_balancer_cannot_see_it():
 
 
 def test_machine_that_is_only_a_note_by_now_has_not_returned():
-    sent = messages([(LOST, 0, 100)], 999, circumstances=lambda now: {"long_lost": [LOST.key] if now < 500 else []})
+    sent = messages([(LOST, 0, 100)], 999, circumstances=lambda now: {"hidden": [LOST.key] if now < 500 else []})
     assert sent == {0: ["+missing"], 560: ["-missing"]}
 
 
@@ -98,3 +98,20 @@ def test_restart_does_not_repeat_a_problem_that_takes_time_to_find_again():
 
 def test_end_during_a_restart_is_sent():
     assert messages([], 999, after_restart(HOST)) == {120: ["-host"]}
+
+
+@pytest.mark.parametrize("is_failure_fresh", [False, True])
+def test_daemon_that_dies_twice_a_minute_sends_a_problem_once(is_failure_fresh):
+    incidents, sent = Incidents(), []
+    for now in range(200):
+        if now % 30 == 0:
+            incidents = inherit(incidents.announced, incidents.pending(now), now)
+        seen = Observation({DOWN.key: DOWN}, 1.0, now, has_fresh_failure=is_failure_fresh)
+        incidents, news = advance(incidents, seen, 60)
+        sent += news
+    assert [each.began_at for each in sent] == [0]
+
+
+def test_unsent_problem_of_yesterday_is_forgotten():
+    incidents, _ = advance(Incidents(), Observation({DOWN.key: DOWN}, 1.0, 0.0), 60)
+    assert inherit((), incidents.pending(0.0), 86400.0) == Incidents()

@@ -51,3 +51,12 @@ def test_newest_state_is_read_whether_or_not_the_state_directory_could_be_writte
     (tmp_path / "state").mkdir()
     store.write(Stored("lb2"))
     assert store.read() == Stored("lb2")
+
+
+def test_recipient_that_works_gets_only_the_news_and_at_once():
+    outbox = Outbox().with_news([RAISED]).after_partial_success([RAISED], ["a"]).after_failure("refused", 0)
+    assert not outbox.is_due(1)
+    outbox = outbox.with_news([WAITS])
+    assert outbox.is_due(1)
+    assert outbox.batches() == [[WAITS], [replace(RAISED, accepted_by=("a",))]]
+    assert len(outbox.after_partial_success([WAITS], ["a"]).batches()) == 1

@@ -32,6 +32,7 @@ from rosterd.model import (
     Wait,
 )
 from rosterd.model.fingerprint import of_desired, of_running
+from rosterd.reconcile.health import Health
 from rosterd.reconcile.planning.planner import Planned
 from testbed.members import EVERY_NAME, hostile_text, record, table_of
 from testbed.reports import DESIRED, EARLY, RUNNING, SEEN, TRAFFIC, at_work
@@ -58,6 +59,8 @@ class TestStatus:
             "pid": 4711,
             "uptime_s": 10.0,
             "acme": None,
+            "other_backends": [],
+            "other_certificates": [],
             "declaration_errors": [],
             "host_problems": [],
             "missing_nodes": [],
@@ -127,6 +130,7 @@ class TestStatus:
                     "canary": None,
                     "min_servers": 1,
                     "expected_up": None,
+                    "idle": False,
                     "check_interval_s": 2.0,
                     "check_interval_factor": 1,
                     "states": {"up": 0, "down": 1, "unknown": 1, "drain": 0, "maint": 0},
@@ -522,6 +526,15 @@ class TestRecordsOf:
         except MembersFileError:
             return
         assert all(isinstance(record, MemberRecord) for record in records)
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_rising_server_is_a_problem_only_after_a_failure(*, has_failed: bool) -> None:
+    """At the end of a drain with cookies, a server is down until its checks have passed."""
+    running = replace(RUNNING, backends={"nodes": {SEEN.name: replace(SEEN, rising=True)}})
+    health = {("nodes", SEEN.name): Health(is_up=False, since=0.0)} if has_failed else {}
+    problems = status_answer(replace(at_work(), running=running, health=health))["problems"]
+    assert any(each["kind"] == "down" for each in problems) == has_failed
 
 
 class TestReady:

@@ -38,12 +38,13 @@ LEFT_OUT_OF_SERVICE = {
     "shows in the digest of the rules": "allow basic_auth_file rate_limit_per_s rate_limit_burst redirect_from "
     "request_headers response_headers maintenance forward_auth auth_exempt_paths auth_exempt_methods "
     "restore_prefix rules",
-    "only for the status": "degraded_ratio expected_up",
+    "only for the status": "degraded_ratio expected_up may_be_empty",
 }
 LEFT_OUT_OF_PROXY = {
     "addresses, paths, users and capacities": "binary config_file template_file state_dir master_socket "
     "runtime_socket user group chroot http_bind stats_bind runtime_bind syslog_socket error_503_file stderr_file "
     "maxconn max_checks_per_s",
+    "only for the status": "watch_all",
     "the proxies in front": "trusted_proxies accept_proxy_protocol",
     "how HAProxy is run": "access_log_format keep_counters apply_mode health_check_spread_s socket_timeout_s "
     "validate_timeout_s reload_timeout_s observe_interval_s",

@@ -1,7 +1,8 @@
 """What is wrong with a balancer, decided once for the status, the page, the metrics, the log and the messages.
 
 `kinds` is the table. Five modules of detectors find its problems in a status, and `verdict` derives the headlines and
-the exit code from them. A new problem is a row, a `yield` in a detector, and a section of the troubleshooting page.
+the exit code from them. A new problem is a row, a `yield` in a detector, a section of the troubleshooting page,
+and a rule in `notify/endings.py`.
 
 The status may be that of an older daemon, so detectors read newer fields with `get`. The results are plain text; the
 caller escapes them.

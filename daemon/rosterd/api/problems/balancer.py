@@ -48,7 +48,8 @@ def of_gossip(status: schema.Facts) -> Iterator[Problem]:
         members = wording.and_more(blocked["members"][0], blocked["members_total"])
         text = f"gossip reaches {members} by TCP, but not by UDP, so drains fail and changes arrive late"
         ports = " and ".join(map(str, blocked["ports"]))
-        yield _problem(kinds.UDP_BLOCKED, f"{text}: open UDP port {ports} in both directions, in each firewall")
+        remedy = f"open UDP port {ports} in both directions, in each firewall"
+        yield Problem(kinds.UDP_BLOCKED, "", f"{text}: {remedy}", names=tuple(blocked["members"]))
     if status["agent"].get("admits_anyone"):
         yield _problem(kinds.OPEN, OPEN_GOSSIP)
     if status["agent"].get("alone") and any(map(_lacks_members, status["services"])):

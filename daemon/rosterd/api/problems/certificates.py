@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from rosterd.api import acme_wording, wording
 from rosterd.api.problems import kinds
-from rosterd.api.problems.kinds import Problem
+from rosterd.api.problems.kinds import Kind, Problem
 
 if TYPE_CHECKING:
     from rosterd.api import schema
@@ -38,13 +38,26 @@ def of_files(status: schema.Facts) -> Iterator[Problem]:
     has_valid = certificates.get("valid") != 0 or (acme and acme.get("served"))  # 0.1.0 does not count them
     urgent = kinds.CERTIFICATE if has_valid else kinds.NO_CERTIFICATE
     for row in certificates["files"]:
-        file, left_s, day = row["file"], row["expires_in_s"], (row["expires_at"] or "")[:10]
-        if left_s is None:
-            yield Problem(urgent, file, f"{file}: {row['error']}")
-            continue
-        kind = urgent if left_s < URGENT_S else kinds.CERTIFICATE_NOTE
-        expires = f"expires on {day}" if left_s > 0 else f"expired on {day}"
-        if row["error"]:
-            yield Problem(kind, file, f"{file}: {row['error']}; the one in use {expires}")
-        elif left_s < SOON_S:
-            yield Problem(kind, file, f"{file} {expires}")
+        if row["expires_in_s"] is None:
+            yield Problem(urgent, row["file"], f"{row['file']}: {row['error']}")
+        else:
+            yield from _of_loaded(row, row["expires_in_s"], urgent)
+
+
+def of_template(status: schema.Facts) -> Iterator[Problem]:
+    for row in status.get("other_certificates", ()):
+        if row["expires_in_s"] is None:
+            yield Problem(kinds.CERTIFICATE_NOTE, row["file"], f"{row['file']} is not watched: {row['error']}")
+        else:
+            urgent = kinds.EXPIRING if row["expires_in_s"] > 0 else kinds.EXPIRED
+            yield from _of_loaded(row, row["expires_in_s"], urgent)
+
+
+def _of_loaded(row: schema.OtherCertificate, left_s: float, urgent: Kind) -> Iterator[Problem]:
+    file, day = row["file"], (row["expires_at"] or "")[:10]
+    kind = urgent if left_s < URGENT_S else kinds.CERTIFICATE_NOTE
+    expires = f"expires on {day}" if left_s > 0 else f"expired on {day}"
+    if row["error"]:
+        yield Problem(kind, file, f"{file}: {row['error']}; the one in use {expires}")
+    elif left_s < SOON_S:
+        yield Problem(kind, file, f"{file} {expires}")

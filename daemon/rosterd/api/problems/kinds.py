@@ -67,6 +67,8 @@ class Problem:
     """Its remaining time, if known."""
     detail: str = ""
     """What the kind's headline or `public_text` needs beside the subject."""
+    names: tuple[str, ...] = ()
+    """The servers or members that have it, as far as the status lists them."""
     is_listed: bool = True
     """False if screens need no line for it, since the headline or the table of services says it."""
 
@@ -112,6 +114,8 @@ HAPROXY = Kind("HAProxy", _CRITICAL, "haproxy-is-lost", advice.journal("haproxy"
     health=("HAProxy unreachable",), sync="not ready")
 NOT_SERVING = Kind("not serving", _CRITICAL, "a-service-does-not-serve", _EXPLAIN,
     health=("service {subject} is down", "{count} services are down"))
+BACKEND_DOWN = Kind("backend down", _CRITICAL, "a-backend-is-down",
+    health=("backend {subject} is down", "{count} backends are down"))
 NO_AUTH_SERVER = replace(NOT_SERVING,
     health=("{subject}: no auth server", "{count} services: no auth server"))
 TOO_FEW = Kind("too few up", _CRITICAL, "too-few-or-too-many-servers-are-up", _EXPLAIN,
@@ -141,6 +145,10 @@ DECLARATION = Kind("declaration", _WARNING, "a-declaration-is-refused", _EXPLAIN
     health=("1 declaration refused", "{count} declarations refused"))
 NO_CERTIFICATE = Kind("certificate", _WARNING, "a-certificate-is-rejected-or-expires",
     health=("HTTPS has no valid certificate",))
+EXPIRED = replace(NO_CERTIFICATE,
+    health=("a certificate has expired", "{count} certificates have expired"))
+EXPIRING = replace(NO_CERTIFICATE,
+    health=("a certificate expires soon", "{count} certificates expire soon"))
 DOWN = Kind("down", _WARNING, "a-server-is-down", _EXPLAIN, is_minor=True, awaits_checks=True,
     health=("{detail} down",))
 REMOVED = Kind("removed", _WARNING, "a-site-was-removed", advice.rosterd("forget", "NODE"), is_minor=True,

@@ -9,6 +9,7 @@ from rosterd.api import wording
 from rosterd.api.problems import kinds
 from rosterd.api.problems.kinds import Kind, Problem
 from rosterd.api.wording import Mood, counted, states_in
+from rosterd.escaping import first_few
 from rosterd.hold_reasons import REASONS
 
 if TYPE_CHECKING:
@@ -29,14 +30,16 @@ def of_servers(status: schema.Facts) -> Iterator[Problem]:
         for (kind, reason), rows in groups.items():
             detail = share_down if kind is kinds.DOWN else ""
             if len(rows) > MAX_ALIKE:
-                names = f"{', '.join(row['name'] for row in rows[:MAX_ALIKE])} and {len(rows) - MAX_ALIKE} more"
-                yield Problem(kind, name, f"{least}{len(rows)} servers of {name}: {reason} ({names})", detail=detail)
+                names = tuple(row["name"] for row in rows)
+                text = f"{least}{len(rows)} servers of {name}: {reason} ({first_few(names, MAX_ALIKE)})"
+                yield Problem(kind, name, text, detail=detail, names=names)
                 continue
             for row in rows:
                 member = wording.as_member(row)
                 node = row["name"] if member else name  # `rosterd explain` knows static servers only by their service
                 for_s = member.get("kept_for_s") if member and kind is kinds.KEPT else None
-                yield Problem(kind, name, f"{name}/{row['name']}: {reason}", node=node, for_s=for_s, detail=detail)
+                text = f"{name}/{row['name']}: {reason}"
+                yield Problem(kind, name, text, node=node, for_s=for_s, detail=detail, names=(row["name"],))
         if all(kind is not kinds.DOWN for kind, _ in groups) and _has_unlisted_failures(service):
             yield Problem(kinds.DOWN, name, f"{name} has servers that are down", detail=share_down, is_listed=False)
 
@@ -72,7 +75,7 @@ def of_tags(status: schema.Facts) -> Iterator[Problem]:
     for error in status.get("declaration_errors", ()):
         first = error["members"][0]
         text = f"{wording.and_more(first, len(error['members']))}: {error['reason']}"
-        yield Problem(kinds.DECLARATION, error["service"], text, node=first, detail=text)
+        yield Problem(kinds.DECLARATION, error["service"], text, node=first, detail=text, names=tuple(error["members"]))
     for unused in status.get("unused_tags", ()):
         first = unused["members"][0]
         text = f"{wording.and_more(first, unused['members_total'])}: {unused['reason']}"

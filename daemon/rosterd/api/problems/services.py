@@ -21,6 +21,8 @@ def of_services(status: schema.Facts) -> Iterator[Problem]:
     # A deploy runs two versions side by side.
     in_deploy = {name for deploy in status.get("deploys", ()) for name in deploy.get("services", ())}
     for service in status["services"]:
+        if wording.is_idle(service):
+            continue
         fallback = _fallback(service)
         if fallback:
             yield fallback
@@ -91,6 +93,13 @@ def _shifted_traffic(service: schema.Service) -> Iterator[Problem]:
     if (zone := service.get("zone")) and zone["spilled_ratio"] > 0:
         text = f"{name}: zone {zone['name']} is at {zone['serving_ratio']:.0%} capacity"
         yield Problem(kinds.SPILLED, name, f"{text}; {zone['spilled_ratio']:.0%} of requests go to other zones")
+
+
+def of_other_backends(status: schema.Facts) -> Iterator[Problem]:
+    for row in status.get("other_backends", ()):
+        if row["down"]:
+            text = f"{row['name']} has no healthy server ({row['failed'][0]}: {row['down_reason']})"
+            yield Problem(kinds.BACKEND_DOWN, row["name"], text, names=tuple(row["failed"]))
 
 
 def of_logins(status: schema.Facts) -> Iterator[Problem]:

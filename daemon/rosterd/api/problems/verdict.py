@@ -19,7 +19,8 @@ MAX_SHOWN: Final = 20
 
 _DETECTORS: Final = (
     *(balancer.of_parts, balancer.of_gossip, balancer.of_configuration, balancer.of_files, hosts.of_hosts),
-    *(certificates.of_acme, certificates.of_files),
+    *(certificates.of_acme, certificates.of_files, certificates.of_template),
+    services.of_other_backends,
     *(services.of_services, services.of_logins, services.of_responses, services.of_releases),
     *(servers.of_servers, servers.of_displaced, servers.of_tags, servers.of_exclusions, servers.of_members),
     hosts.of_missing_nodes,

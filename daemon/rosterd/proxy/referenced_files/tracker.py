@@ -84,12 +84,17 @@ class FileTracker:
 
     # --- what is on disk -------------------------------------------------------------------------------------------
 
+    @property
+    def copies_in_use(self) -> Mapping[str, str]:
+        """The paths of the copies that the configuration file has in place of files."""
+        return copies_in(self._text or "")
+
     def set_watching(self, *, is_on: bool) -> None:
         if is_on != self.is_watching:
             self.is_watching, self.being_written = is_on, frozenset()
             self.versions.clear()  # they are read again, now with copies
             self.rejections.clear()
-            self.needs_check = bool(copies_in(self._text or ""))
+            self.needs_check = bool(self.copies_in_use)
 
     async def track(self, text: str) -> None:
         """Follow the files of this text of the configuration file."""
