@@ -52,20 +52,23 @@ def printable(text: str) -> str:
     return "".join(each if each.isprintable() or each in "\n\t" else "?" for each in text)
 
 
-def confirm(changes: Sequence[str], *, yes: bool, doubts: Sequence[str] = (), is_printed: bool = False) -> None:
-    """Return if the user agrees to these changes. `doubts` are a question only at a terminal. Raises Refused."""
-    has_question = changes or (doubts and sys.stdin.isatty())
-    needs_answer = has_question and not yes
-    is_prompted = needs_answer and sys.stdin.isatty()
-    if is_prompted or not is_printed:
-        for doubt in doubts:
-            print_message(f"warning: {doubt}")
-        for change in changes:
-            print_message(f"attention: {change}")
-    if not needs_answer:
+def has_terminal() -> bool:
+    return sys.stdin is not None and sys.stdin.isatty()
+
+
+def confirm(changes: Sequence[str], *, yes: bool) -> None:
+    """Return if the user agrees to these changes. Raises Refused."""
+    for change in changes:
+        print_message(f"attention: {change}")
+    if not changes or yes:
         return
-    if not is_prompted:
+    if not has_terminal():
         raise Refused("nothing was changed: to agree, run this in a terminal, or give --yes")
+    ask_to_go_on()
+
+
+def ask_to_go_on() -> None:
+    """Return if the person at the terminal says yes. Raises Refused."""
     if not click.confirm("Go on?", err=True):
         raise Refused("nothing was changed")
 

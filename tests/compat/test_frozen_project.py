@@ -11,8 +11,8 @@ from dataclasses import replace
 import pytest
 
 from rosterd.serf.stored_lists import read_lists, read_retired, write_lists
-from rosterd_ctl.planning.plan import Action, Request, make_plan
-from rosterd_ctl.planning.restart import RestartPlanner, restart_request
+from rosterd_ctl.planning.plan import Action, Request
+from rosterd_ctl.planning.restart import restart_request
 from rosterd_ctl.planning.rollback import rollback_target
 from rosterd_ctl.project.checkout import Checkout, Selection
 from rosterd_ctl.project.kinds import build_project
@@ -28,6 +28,7 @@ from rosterd_ctl.state.survey import survey
 from rosterd_node.hosts.config import read_stored
 from tests.compat.frozen_engine import CHECKOUT, FROZEN, Record, content_of, frozen_engine, lost_in
 from tests.compat.releases import EIGHTH, NINTH, PRESENT, SEVENTH, SIXTH, sparing
+from tests.support.plans import CheckedPlan
 
 pytestmark = pytest.mark.stored_data
 
@@ -124,7 +125,7 @@ def test_history_opens_whole_and_is_written_back_equal(history, stored):
 
 @pytest.mark.parametrize("named", [(), ("db",)], ids=["project", "data"])
 def test_unchanged_project_has_nothing_to_do(record, checkout, engines, states, history, named):
-    plan = make_plan(request_of(record / "compose.json", checkout, engines, named), states, history)
+    plan = CheckedPlan(request_of(record / "compose.json", checkout, engines, named), states, history)
     assert steps_of(plan) == []
     assert plan.is_empty
     assert not plan.behind
@@ -133,14 +134,14 @@ def test_unchanged_project_has_nothing_to_do(record, checkout, engines, states, 
 
 def test_changed_file_replaces_only_its_site(record, checkout, engines, states, history):
     (checkout / "site.conf").write_text("third\n")
-    plan = make_plan(request_of(record / "compose.json", checkout, engines), states, history)
+    plan = CheckedPlan(request_of(record / "compose.json", checkout, engines), states, history)
     assert [step.service.name for step in plan.steps] == ["migrate", "web"]
 
 
 def test_rollback_restores_the_image_and_the_files_and_leaves_the_data(states, history, stored):
     found = rollback_target(history, None)
     target, project = found.release, found.project
-    plan = make_plan(Request(project, list(HOSTS), is_rollback=True, runs_migrations=False), states, history)
+    plan = CheckedPlan(Request(project, list(HOSTS), is_rollback=True, runs_migrations=False), states, history)
     assert target.number == 2
     assert steps_of(plan) == [("web", Action.SWITCH, {"web1": 1, "web2": 1}), ("worker", Action.REPLACE, {"web1": 1})]
     assert not plan.removed
@@ -158,7 +159,7 @@ def test_rollback_restores_the_image_and_the_files_and_leaves_the_data(states, h
 
 
 def test_restart_creates_the_same_containers(states, history):
-    plan = RestartPlanner(restart_request((), states, history, with_dependents=True), states, history).plan()
+    plan = CheckedPlan(restart_request((), states, history, with_dependents=True), states, history)
     assert steps_of(plan) == [("web", Action.SWITCH, {"web1": 1, "web2": 1}), ("worker", Action.REPLACE, {"web1": 1})]
     assert not plan.questions
     for state in states:
@@ -169,7 +170,7 @@ def test_restart_creates_the_same_containers(states, history):
 
 def test_released_client_reads_each_outcome_and_drops_nothing(tmp_path, installed, record, engines, states, history):
     """It drops the fields that it does not know, so new facts belong into another file."""
-    plan = make_plan(request_of(record / "compose.json", FROZEN / "project", engines), states, history)
+    plan = CheckedPlan(request_of(record / "compose.json", FROZEN / "project", engines), states, history)
     written = {}
     for outcome in Outcome:
         release = replace(history.releases[-1], number=5, outcome=outcome, project=plan.result, is_restart=True)
@@ -220,7 +221,7 @@ def wiki_file(record, name):
 def test_project_with_each_key_of_a_service_has_nothing_to_do(record, engines):
     seen = survey_of(engines, "wiki")
     request = request_of(record / "wiki-compose.json", FROZEN / "wiki", engines)
-    plan = make_plan(request, seen.states[:1], seen.history)
+    plan = CheckedPlan(request, seen.states[:1], seen.history)
     assert steps_of(plan) == []
     assert plan.is_empty
     assert plan.behind == ["cache"], "the last release has left this data service alone"

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from rosterd_ctl.checks.unapplied import misplaced_keys
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Checkout, Selection
-from rosterd_ctl.project.extension import misplaced_keys
 from rosterd_ctl.project.model import External, Storage
 from rosterd_ctl.project.sources import Sources
 from testbed.containers.lab import needs_lab

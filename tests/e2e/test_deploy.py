@@ -281,12 +281,29 @@ def test_stored_files_are_named_and_carried_into_their_new_volume(web: Host) -> 
     site.make_folder()
     site.store("a", "1")
     site.define(user="1234", image="other-app")
-    plan = site.deploy("--dry-run")
-    assert "stored in /uploads are" in plan or "not checked" in plan  # a busy machine may reach the time limit
+    assert ": /uploads [lost-files]" in site.run("rosterctl deploy --accept variables", exit_code=2)
 
     site.define(user="1234", volumes=["files:/uploads"])
-    site.follow(site.deploy("--new-data", exit_code=2))
+    assert "[covered-files]" in site.deploy("--new-data", exit_code=2)
+    site.deploy("--copy-data")
     site.store("a", "2")
     site.store("b", "3")
     assert site.files() == ["a=12", "b=3"]
     assert web.docker("volume", "ls", "-q", "--filter=label=com.docker.compose.project=album") == "album_files\n"
+
+
+@pytest.mark.stored_data
+def test_late_mounts_get_a_live_file_and_the_files_of_an_outer_volume(web: Host) -> None:
+    site, read = Uploads(web, "late"), "print(*(open(path).read() for path in ('/app/app.db', '/site/uploads/a')))"
+    site.define(volumes=["/site"])
+    site.deploy()
+    site.python("import os; os.mkdir('/site/uploads'); open('/site/uploads/a', 'w').write('upload')")
+    site.python("open('/app/app.db', 'w').write('live')")
+    site.define(volumes=["/site", "files:/site/uploads"])
+    assert ": /app/app.db [uncopied-files]" in site.deploy("--copy-data", exit_code=2)
+
+    site.run("printf seed >app.db")
+    site.define(volumes=["/site", "files:/site/uploads", "./app.db:/app/app.db"])
+    assert site.deploy(exit_code=2).count("[covered-files]") == 2
+    site.deploy("--copy-data")
+    assert site.python(read) == "live upload\n"

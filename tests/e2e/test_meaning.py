@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from rosterd_ctl.checks import preflight
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.planning.plan import Request, make_plan
+from rosterd_ctl.planning.plan import Request
 from rosterd_ctl.project.checkout import Checkout, Selection
 from rosterd_ctl.project.sources import Sources
 from rosterd_ctl.remote import local_images
@@ -27,6 +28,7 @@ from testbed.containers.lab import needs_lab, open_lab
 from testbed.containers.programs import oldest_compose
 from testbed.containers.quick_start import build
 from tests.e2e.laptop import PROJECTS
+from tests.support.plans import CheckedPlan
 
 pytestmark = needs_lab
 
@@ -97,8 +99,9 @@ def planned(host, *files, history=None):
     artifacts, seen = Artifacts(config["name"], [host], lambda: host.engine), survey([host], config["name"])
     built, artifacts.built = local_images.prepare(host.engine, checkout, config, host.engine.platform)
     project = resolve_project(artifacts, seen, built, Sources(config, written, checkout.variable), checkout.folder)
-    plan = make_plan(Request(project, [host.url]), seen.states, history or History())
+    plan = CheckedPlan(Request(project, [host.url]), seen.states, history or History())
     artifacts.require(plan.definitions, plan.created)
+    plan.report.add(preflight.findings(plan.proposal, [host]))
     return plan, artifacts, plan.definitions.document(seen.states[0], 1)
 
 
@@ -201,10 +204,10 @@ def test_two_versions_of_compose_give_the_same_release(host, use_compose, first,
 
 
 def test_release_that_this_compose_cannot_read_is_refused_before_any_step(host, use_compose):
-    plan, artifacts, _ = planned(host, "compose.yaml", "newer.yaml")
+    plan, _, _ = planned(host, "compose.yaml", "newer.yaml")
     use_compose("oldest")
     with pytest.raises(Refused, match="Compose refuses the services of web"):
-        artifacts.require(plan.definitions, plan.created)
+        plan.report.add(preflight.findings(plan.proposal, [host]))
 
 
 def write_project(service, **sections):

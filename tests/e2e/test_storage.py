@@ -54,35 +54,54 @@ def test_an_external_volume_keeps_its_owner(web: Host) -> None:
     assert site.python("import os; print(os.stat('/uploads').st_uid)") == "0\n"
 
 
-def test_files_of_all_replicas_are_carried_into_a_folder(web: Host) -> None:
-    site = Uploads(web, "replicas")
-    site.define(user="1234", scale=2)
+def test_undone_copy_stays_and_the_next_attempt_has_a_choice(web: Host) -> None:
+    site = Uploads(web, "undone")
+    site.define(user="1234")
     site.deploy()
-    for replica, name in enumerate("ab"):
-        site.make_folder(replica)
-        site.store(name, name, replica)
-        site.store("same", name, replica)
-    site.define(user="1234", volumes=["./my uploads:/uploads"])
-    refusal = site.deploy("--skip-init --wait 90", exit_code=2)
-    assert "deploy --yes --skip-init --wait=90 --watch=0" in refusal
-    site.follow(refusal)
-    site.follow(refusal, exit_code=1)
-    site.store("c", "c")
-    assert sorted(file.partition("=")[2] for file in site.files()) == list("aabbc")
+    site.make_folder()
+    site.store("a", "1")
+    site.define(user="1234", volumes=["files:/uploads"], entrypoint=["false"])
+    assert "undone_files" in site.deploy("--copy-data", exit_code=1).rpartition("now:")[2]
+    site.store("b", "2")
+    assert site.files() == ["a=1", "b=2"]
+
+    site.define(user="1234", volumes=["files:/uploads"])
+    assert "[blocked-copy]" in site.deploy("--copy-data", exit_code=2)
+    assert "[replaced-files]" in site.deploy(exit_code=2)
+    web.docker("volume", "rm", "undone_files")
+    site.deploy("--copy-data")
+    assert site.files() == ["a=1", "b=2"]
 
 
-def test_a_single_file_is_carried_over_and_nothing_is_overwritten(web: Host) -> None:
+@pytest.mark.stored_data
+def test_volume_is_not_filled_from_the_image_and_gets_no_mounted_secret(web: Host) -> None:
+    site = Uploads(web, "filled")
+    site.define(volumes=["./key:/app/key:ro"])
+    site.run("printf hush >key")
+    site.deploy()
+    site.python("open('/app/app.db', 'w').write('rows')")
+    site.define(volumes=["files:/app"])
+    site.deploy("--copy-data")
+    assert site.python("import os; print(open('/app/app.db').read(), os.path.exists('/app/key'))") == "rows False\n"
+
+
+@pytest.mark.stored_data
+def test_a_single_file_is_copied_without_a_journal_and_nothing_is_overwritten(web: Host) -> None:
     site, used = Uploads(web, "single"), web.home / "used"
     used.mkdir(0o750)
     (used / "a").write_text("theirs")
-    site.define()
+    site.define(user="1234")
     site.deploy()
     site.make_folder()
     site.store("a", "ours")
-    site.store("b", "ours")
-    site.python("open('/app/app.db', 'w').write('rows')")
-    site.define(volumes=[f"{used}:/uploads", f"{web.home}/db/r&d.db:/app/app.db"])
-    site.follow(site.deploy(exit_code=2))
-    assert site.files() == ["a=theirs", "b=ours"]
-    assert site.python("print(open('/app/app.db').read())") == "rows\n"
+    site.define(user="1234", volumes=[f"{used}:/uploads"])
+    assert "[blocked-copy]" in site.deploy("--copy-data", exit_code=2)
+
+    site.store("a-wal", "rows")
+    site.define(user="1234", volumes=[f"{web.home}/my db/r&d.db:/uploads/a"])
+    assert "[covered-files]" in site.deploy("--copy-data --accept uncopied-files", exit_code=2)
+    site.python("import os; os.remove('/uploads/a-wal')")
+    site.deploy("--copy-data")
+    site.store("a", "!")
+    assert ((web.home / "my db/r&d.db").read_text(), (used / "a").read_text()) == ("ours!", "theirs")
     assert owner_and_mode(used) == (0, 0o750)

@@ -28,12 +28,6 @@ class Uploads:
     def deploy(self, options: str = "", exit_code: int = 0) -> str:
         return self.run(f"rosterctl deploy --yes --watch 0 {options}", exit_code)
 
-    def follow(self, refusal: str, exit_code: int = 0) -> str:
-        """Paste the commands of a refusal."""
-        commands = "\n".join(line for line in refusal.splitlines() if line.startswith("  "))
-        home = f'export DOCKER_CONFIG="${{DOCKER_CONFIG:-$HOME/.docker}}" HOME={self._host.home}'
-        return self.run(f"{home}; {commands}", exit_code)
-
     def python(self, code: str, replica: int = 0, user: str = "", service: str = "app") -> str:
         container = containers(self._host, self._name, service)[replica]
         return self._host.docker("exec", f"--user={user}", container, *PYTHON, code)

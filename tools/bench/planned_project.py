@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
+from rosterd_ctl.checks.proposal import Proposal
+from rosterd_ctl.checks.review import review
 from rosterd_ctl.planning.plan import Plan, Request, make_plan
 from rosterd_ctl.project.kinds import build_project
 from rosterd_ctl.project.model import Document, Image, Kind, Mount, Project, Storage
@@ -57,9 +59,12 @@ class PlannedProject:
         return build_project({"name": "shop", "services": self.services, "volumes": volumes}, images, mounts)
 
     def plan(self) -> Plan:
-        """Read the file, and plan its deploy."""
+        """Read the file, plan its deploy, and check the plan."""
         hosts = [replace(host) for host in self.hosts]  # as after a survey, nothing is indexed yet
-        return make_plan(Request(self.project(), [host.url for host in hosts]), hosts, self.history)
+        request = Request(self.project(), [host.url for host in hosts])
+        plan = make_plan(request, hosts, self.history)
+        review(Proposal(request, plan, hosts, self.history))
+        return plan
 
     def apply(self, plan: Plan) -> None:
         """Give the hosts and the history what a kept release of this plan leaves."""

@@ -24,9 +24,9 @@ from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_parallel
-from rosterd_ctl.planning import checks
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.failed_moves import open_moves
+from rosterd_ctl.planning.missing_data import require_data
 from rosterd_ctl.planning.placement import placement_on
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.balancer import retire, serving
@@ -131,7 +131,7 @@ class Convergence:
         for state in states:
             containers = desired.startable_on(state)
             for container in containers:
-                checks.require_data(container.mounts.values(), state)
+                require_data(container.mounts.values(), state)
             if count := desired.missing_count(state) - len(containers):
                 containers += self._create(desired, self._definitions(desired, states), state, count)
             stopped += [(self._locks[state.name].host, container) for container in containers]
@@ -164,7 +164,7 @@ class Convergence:
         self, desired: DesiredService, definitions: Definitions, state: HostState, count: int
     ) -> list[Container]:
         service, host = definitions.project.services[desired.name], self._locks[state.name].host
-        checks.require_data(definitions.mounts(service, state), state)
+        require_data(definitions.mounts(service, state), state)
         self._artifacts.send(definitions, [service])
         number = desired.origin or self._records.history.live_releases[-1].number
         created = host.create(definitions.document(state, number), service.name, count)
@@ -311,6 +311,7 @@ class Convergence:
             errors=self._errors,
             migrations=[migration.fault for migration in migrations],
             moving=[name for name, old_host, _ in moves if old_host in self._locks],
+            late_copies=self._records.ledger.attempt.late_copies,
         )
 
     def _ended_release(self, outcome: Outcome, observed: Observation) -> Release:

@@ -189,10 +189,12 @@ def _has_switched_back(old: DesiredService, new: DesiredService, attempt: Attemp
     """Return whether a balancer has taken a site back after its release had passed, so that only the old version runs.
 
     The hosts look the same before a roll-forward, which is to start the new version again after an undo.
+    A warden may have done the same to a worker. That counts if it has stored files, since their copy is stale now.
     """
     is_roll_forward = bool(attempt.failures)
     runs_only_old = _runs(old, hosts) and not _runs(new, hosts)
-    return old.kind is Kind.SITE and runs_only_old and not is_roll_forward
+    can_stay_old = old.kind is Kind.SITE or old.name in attempt.late_copies
+    return can_stay_old and runs_only_old and not is_roll_forward
 
 
 def _is_routed_data(service: Service) -> bool:

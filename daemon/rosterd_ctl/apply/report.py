@@ -61,6 +61,8 @@ def report_recovery(release: Release, result: Result) -> None:
 def _print_warnings(result: Result) -> None:
     for warning in result.observed.serving.ignored_labels if result.observed else ():
         print_message(f"warning: {warning}")
+    for copy in _unused_copies(result):
+        print_message(f"warning: {copy}")
     for fault in result.earlier_faults:
         print_message(f"warning: as before, {fault}")
     for migration in result.migrations:
@@ -104,11 +106,19 @@ def _present_state(result: Result) -> Iterator[str]:
     for fault in result.earlier_faults:
         yield f"as before, {fault.state}"
     yield from _versions(result, result.observed)
+    yield from _unused_copies(result)
     for migration in result.migrations:
         yield f"the migration {migration.state}"
     has_migrated = any(desired.kind is Kind.MIGRATION and desired.version is Version.NEW for desired in result.desired)
     if has_migrated and not result.has_passed:
         yield "what a migration has changed stays"
+
+
+def _unused_copies(result: Result) -> Iterator[str]:
+    """Yield the late volumes of the services that are back in their old containers."""
+    for desired in result.desired:
+        if desired.version is Version.OLD and (places := result.late_copies.get(desired.name)):
+            yield f"the copy of {desired.name}'s files stays in {_join(places)}, with any writes of the new version"
 
 
 def _versions(result: Result, observed: Observation) -> Iterator[str]:
@@ -211,6 +221,8 @@ def _remedies(release: Release, result: Result) -> Iterator[str]:
     if result.setbacks.earlier_data and not result.has_passed:
         yield from _way_back_with_data(release, result.setbacks.earlier_data)
     yield _next_release(release, result)
+    if any(_unused_copies(result)):
+        yield "that deploy lets you choose between the copy and the old container's files"
     if result.moving:
         yield _way_out_of_move(result)
 

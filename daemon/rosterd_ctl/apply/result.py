@@ -59,3 +59,5 @@ class Result:
     """Those that still run, each with the command that stops it."""
     moving: Sequence[str] = ()
     """The services whose move to another host can still be given up."""
+    late_copies: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The places that have got the files of an old container, by service."""

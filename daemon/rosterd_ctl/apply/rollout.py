@@ -259,6 +259,8 @@ class Rollout:
         have_switches_ended = all(switch.has_ended for switch in self._switches)
         if self._is_interrupted or not have_switches_ended or drops_protection(plan, self._records.history):
             return
+        if plan.late_copies:  # the old container has the originals, and may have taken writes since the copy
+            return
         stranded = [site.name for site in self._sites if self._is_stranded(site)]
         stranded += self._watches.stranded_sites
         services = roll_forward_services(plan, stranded) if stranded else ()

@@ -16,6 +16,7 @@ from rosterd_ctl.cli.options import Command, chosen_project, has_empty_name, pro
 from rosterd_ctl.commands.needs import Connects, Needs
 
 if TYPE_CHECKING:
+    from rosterd_ctl.checks.kinds import Check
     from rosterd_ctl.commands.session import Session
     from rosterd_node.deploy_protocol import Judging
 
@@ -47,6 +48,7 @@ def current_session(
     dry_run: bool = False,
     confirmed_name: str | None = None,
     judging: Judging | None = None,
+    accepted: Sequence[Check] = (),
 ) -> Iterator[Session]:
     """Yield the session that the running command has declared. `needs` are for an option that means another one.
 
@@ -71,7 +73,7 @@ def current_session(
         from rosterd_ctl.commands.session import Options, open_session
         from rosterd_node.deploy_protocol import Judging
 
-        options = Options(yes, dry_run, confirmed_name, judging or Judging())
+        options = Options(yes, dry_run, confirmed_name, judging or Judging(), accepted)
         yield stack.enter_context(open_session(needs, chosen, options, logins))
 
 

@@ -16,7 +16,10 @@ from rosterd_ctl.commands import needs
 from rosterd_ctl.errors import Refused
 
 if TYPE_CHECKING:
-    from rosterd_node.deploy_protocol import Judging
+    from contextlib import AbstractContextManager
+
+    from rosterd_ctl.checks.kinds import Check
+    from rosterd_ctl.commands.session import Session
 
 
 def _checked_paths(_context: click.Context, _option: click.Parameter, paths: Sequence[str]) -> Sequence[str]:
@@ -28,10 +31,27 @@ def _checked_paths(_context: click.Context, _option: click.Parameter, paths: Seq
         raise click.BadParameter(str(error)) from None
 
 
-def _judging(**options: Any) -> Judging:  # noqa: ANN401
+def _checked_questions(_context: click.Context, _option: click.Parameter, values: Sequence[str]) -> Sequence[Check]:
+    from rosterd_ctl.checks.consent import parse_question
+
+    try:
+        return [parse_question(word.strip()) for value in values for word in value.split(",")]
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
+def _release_session(
+    own_needs: needs.Needs,
+    *,
+    dry_run: bool,
+    yes: bool,
+    accepted: Sequence[Check],
+    **judging: Any,  # noqa: ANN401
+) -> AbstractContextManager[Session]:
+    """Return the session for the values of `_release_options`."""
     from rosterd_node.deploy_protocol import Judging
 
-    return Judging(**options)
+    return current_session(needs=own_needs, yes=yes, dry_run=dry_run, judging=Judging(**judging), accepted=accepted)
 
 
 _paths = functools.partial(click.option, metavar="PATH", multiple=True, callback=_checked_paths)
@@ -48,6 +68,14 @@ def _release_options(function: Command) -> Command:
     options = [
         click.option("--dry-run", is_flag=True, help="Print the plan, and change nothing on the hosts"),
         yes_option,
+        click.option(
+            "--accept",
+            "accepted",
+            metavar="ID",
+            multiple=True,
+            callback=_checked_questions,
+            help="Agree to one kind of question, by the id in the plan",
+        ),
         _paths("--try", "paths", help="Rehearse this page too, before the switch"),
         seconds(
             "--wait",
@@ -68,25 +96,25 @@ def _release_options(function: Command) -> Command:
 @click.argument("services", metavar="[SERVICE]...", nargs=-1)
 @_release_options
 @_other_version_options
-@click.option("--copy-data", is_flag=True, help="Copy the data of each service that has a new host, after `down`")
+@click.option(
+    "--copy-data", is_flag=True, help="Copy stored files into a new mount, or after `down`, data to a new host"
+)
 @click.option("--skip-init", is_flag=True, help="Run no migration")
 @click.option("--rollback", "is_rollback", is_flag=True, help="The same as `rosterctl rollback`")
 def deploy(
     *,
     services: Sequence[str],
-    dry_run: bool,
-    yes: bool,
     copy_data: bool,
     skip_init: bool,
     new_data: bool,
-    **judging: Any,  # noqa: ANN401
+    **options: Any,  # noqa: ANN401
 ) -> None:
     """Release the project, and undo that if it is worse.
 
     It builds, migrates, switches the sites, and replaces the workers. A service with data changes only if it is named.
     """
-    if not judging["is_rollback"]:
-        with current_session(yes=yes, dry_run=dry_run, judging=_judging(**judging)) as session:
+    if not options["is_rollback"]:
+        with _release_session(needs.DEPLOY, **options) as session:
             from rosterd_ctl.commands import deploy as deploy_command
 
             deploy_command.deploy(
@@ -97,7 +125,7 @@ def deploy(
     elif services:
         raise Refused("a rollback is for the whole project: name no service")
     else:
-        with current_session(needs=needs.ROLLBACK, yes=yes, dry_run=dry_run, judging=_judging(**judging)) as session:
+        with _release_session(needs.ROLLBACK, **options) as session:
             from rosterd_ctl.commands.rollback import roll_back
 
             roll_back(session, None, allows_new_data=new_data)
@@ -110,16 +138,14 @@ def deploy(
 def rollback(
     *,
     number: int | None,
-    dry_run: bool,
-    yes: bool,
     new_data: bool,
-    **judging: Any,  # noqa: ANN401
+    **options: Any,  # noqa: ANN401
 ) -> None:
     """Return sites and workers to the previous release, or to RELEASE.
 
     It runs no migration, and leaves the services with data alone.
     """
-    with current_session(yes=yes, dry_run=dry_run, judging=_judging(**judging, is_rollback=True)) as session:
+    with _release_session(needs.ROLLBACK, **options, is_rollback=True) as session:
         from rosterd_ctl.commands.rollback import roll_back
 
         roll_back(session, number, allows_new_data=new_data)
@@ -129,13 +155,13 @@ def rollback(
 @click.argument("services", metavar="[SERVICE]...", nargs=-1)
 @_release_options
 @click.option("--no-deps", is_flag=True, help="Do not restart the services whose depends_on has `restart: true`")
-def restart(*, services: Sequence[str], dry_run: bool, yes: bool, no_deps: bool, **judging: Any) -> None:  # noqa: ANN401
+def restart(*, services: Sequence[str], no_deps: bool, **options: Any) -> None:  # noqa: ANN401
     """Restart the sites and workers, as the kept release has them.
 
     They get new containers, as in a deploy, but nothing comes from the checkout. A service with data restarts only if
     it is named, and keeps its container. No migration runs.
     """
-    with current_session(yes=yes, dry_run=dry_run, judging=_judging(**judging)) as session:
+    with _release_session(needs.RESTART, **options) as session:
         from rosterd_ctl.commands import restart as restart_command
 
         restart_command.restart(session, services, with_dependents=not no_deps)

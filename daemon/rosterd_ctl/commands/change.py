@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from rosterd_ctl.apply.migration import RunningMigration
+from rosterd_ctl.checks.report import Report
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import Survey
@@ -18,12 +19,10 @@ class Question:
     """What the user has to agree to. An empty question is not asked."""
 
     changes: Sequence[str] = ()
-    doubts: Sequence[str] = ()
-    """These are a question only at a terminal."""
     needs_project_name: bool = False
     """The change deletes data for good, so a plain yes is not enough."""
-    is_printed: bool = False
-    """A plan has begun with it, so it is repeated only before a prompt."""
+    report: Report | None = None
+    """A release has this in place of `changes`."""
 
 
 class Change(ABC):

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from rosterd_ctl.checks.finding import Finding
+from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
@@ -21,10 +23,9 @@ class Moving:
     """Prepares a plan for moves: `request`, `states` and `history` are what the planner has to see. Raises Refused."""
 
     def __init__(self, session: Session, request: Request, *, copies_data: bool, allows_new_data: bool) -> None:
-        self._session, self.request, self._copies_data = session, request, copies_data
+        self._session, self.request, self.copies_data = session, request, copies_data
         self._given_up: list[FailedMove] = []
-        self._questions: list[str] = []
-        self._notes: list[str] = []
+        self._findings: list[Finding] = []
         if copies_data:
             self._add_old_hosts()
         for move in self._failed_moves():
@@ -36,6 +37,9 @@ class Moving:
         self.states = hosts_before(self._given_up, session.seen.states)
         if copies_data:
             self._plan_copies()
+
+    def _note(self, fact: str) -> None:
+        self._findings.append(Finding(Check.COPY_DATA, "", fact))
 
     # --- a move that has failed ------------------------------------------------------------------------------------
 
@@ -55,17 +59,16 @@ class Moving:
         """Return to the original. That is a question if the copy may have newer data."""
         way_back = f"{move.service} returns to its data on {move.old_host}, as it was before the failed move"
         sign = self._sign_of_writes(move)
-        if sign and self._copies_data:  # the user asks for the newer data, so this is a move of its own
-            print_message(f"note: without --copy-data, {way_back}")
+        if sign and self.copies_data:  # the user asks for the newer data, so this is a move of its own
+            self._note(f"without --copy-data, {way_back}")
             return
         self._given_up.append(move)
         if sign:
-            self._questions.append(
-                f"{way_back}. But {sign}, and any writes since then stay behind. To keep those, name "
-                f"{move.new_host} in its x-rosterd.hosts again, and finish the move"
-            )
+            fact = f"{way_back}. But {sign}, and any writes since then stay behind"
+            remedy = f"To keep those, name {move.new_host} in its x-rosterd.hosts again, and finish the move"
+            self._findings.append(Finding(Check.ABANDONED_COPY, "", fact, remedy))
         else:
-            self._notes.append(way_back)
+            self._note(way_back)
 
     def _sign_of_writes(self, move: FailedMove) -> str:
         """Return why the new host may have writes that the original lacks; empty if it has none."""
@@ -80,7 +83,7 @@ class Moving:
 
     def _begin_again(self, move: FailedMove) -> None:
         """Copy the original once more, since the user has deleted the copy."""
-        if self._copies_data:
+        if self.copies_data:
             self._given_up.append(move)
         elif not self.request.named or move.service in self.request.named:
             raise Refused(
@@ -99,49 +102,43 @@ class Moving:
             moved = (request.project.services[move.service] for move in self._moves_on(emptied, request))
             if any(map(request.project.data_of, moved)):
                 self.states = emptied
-                self._notes.append(f"this is the plan for after {rosterctl('down', '--keep-names')}")
+                self._note(f"this is the plan for after {rosterctl('down', '--keep-names')}")
         if planned := self._moves_on(self.states, request):
             self.request = replace(request, moves=planned)
             self.states = moves.hosts_after(planned, self.states, request.project)
-        else:
-            self._notes.append("--copy-data has nothing to copy, since no service with data changes its host")
 
     def _moves_on(self, states: Sequence[HostState], request: Request) -> list[moves.Move]:
         return moves.plan_moves(Planner(request, states, self.history).definitions, states, self.history)
 
     # --- the steps of the release ----------------------------------------------------------------------------------
 
-    def amend(self, plan: Plan) -> Plan:
-        """Return the plan with the questions and notes on moves."""
-        questions = [*self._questions, *plan.questions]
-        if not self._copies_data and not self.request.is_rollback:
-            questions += self._emptied_volumes(plan)
-        notes, urgent_notes = [*self._notes, *plan.notes], [*self._notes, *plan.urgent_notes]
-        return replace(plan, questions=questions, notes=notes, urgent_notes=urgent_notes)
+    def findings(self, plan: Plan) -> Iterator[Finding]:
+        """Yield the questions and notes on moves."""
+        yield from self._findings
+        if not self.copies_data and not self.request.is_rollback:
+            yield from self._emptied_volumes(plan)
+        if self.copies_data and not self.request.moves and not plan.late_copies:
+            fact = "--copy-data has nothing to copy, since no data changes its host, and no new mount covers files"
+            yield Finding(Check.COPY_DATA, "", fact)
 
-    def _emptied_volumes(self, plan: Plan) -> Iterator[str]:
+    def _emptied_volumes(self, plan: Plan) -> Iterator[Finding]:
         hosts = self._session.hosts
         for service, copy in moves.read_only_copies(plan.definitions, plan.created, self.states, self.history):
             if not has_content(copy.destination, hosts) and has_content(copy.source, hosts):
-                yield (
-                    f"{service} leaves {copy.source.host}, and the files of {copy.source.name} are not copied: "
-                    f"{rosterctl('deploy', '--copy-data')} copies them"
-                )
+                fact = f"leaves {copy.source.host}, and the files of {copy.source.name} are not copied"
+                yield Finding(Check.ABANDONED_DATA, service, fact, f"{rosterctl('deploy', '--copy-data')} copies them")
 
-    def check(self, plan: Plan) -> None:
-        """Raise Refused with all that a new host lacks, and in a dry run with all that would stop the copy."""
+    def obstacles(self, plan: Plan) -> Iterator[Finding]:
+        """Yield all that a new host lacks, and in a dry run all that would stop the copy."""
         if self.request.is_rollback:
             return
-        obstacles = []
         for service, path in moves.needed_paths(plan.definitions, plan.created, self.history, self.request.moves):
             if self._session.host_named(path.host).missing_among([path.name]):
-                obstacles.append(
-                    f"{service}: {path.host} lacks {path.name}, and a read-only path is not copied: put it there first"
-                )
+                fact = f"{path.host} lacks {path.name}, and a read-only path is not copied"
+                yield Finding(Check.MISSING_PATH, service, fact, "put it there first")
         if self._session.options.is_dry_run:
-            obstacles += check_copies(plan.result, moves.copies_of(self.request.moves), self._session.hosts)
-        if obstacles:
-            raise Refused("\n".join(obstacles))
+            for obstacle in check_copies(plan.result, moves.copies_of(self.request.moves), self._session.hosts):
+                yield Finding(Check.BLOCKED_COPY, "", obstacle)
 
     def act(self, plan: Plan, records: Records) -> None:
         """Remove the containers of the moves that are given up, and copy the data of new ones. No data is deleted."""

@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from rosterd_ctl import log
 from rosterd_ctl.apply.converge import GRACE_S
 from rosterd_ctl.apply.desired import running_replicas, unchanged_state
 from rosterd_ctl.apply.migration import RunningMigration, running_migrations
@@ -17,24 +16,27 @@ from rosterd_ctl.apply.result import Result
 from rosterd_ctl.apply.rollout import Rollout
 from rosterd_ctl.apply.snapshot import require_room
 from rosterd_ctl.apply.verify import Fault, Observation
-from rosterd_ctl.commands import data_risks
+from rosterd_ctl.checks import preflight, shared_names
+from rosterd_ctl.checks.finding import Finding
+from rosterd_ctl.checks.kinds import Check
+from rosterd_ctl.checks.proposal import Proposal
+from rosterd_ctl.checks.storage import may_take_data
 from rosterd_ctl.commands.change import Change, Question
+from rosterd_ctl.commands.checking import check_plan
 from rosterd_ctl.commands.external import record_external
 from rosterd_ctl.commands.moving import Moving
 from rosterd_ctl.commands.session import Session
-from rosterd_ctl.commands.traps import check_traps
-from rosterd_ctl.console import confirm, print_message, print_table
+from rosterd_ctl.console import print_message, print_table
 from rosterd_ctl.errors import CtlError
-from rosterd_ctl.planning import printed_notes, shared_names
 from rosterd_ctl.planning.failed_moves import origins_after
+from rosterd_ctl.planning.image_changes import format_changes
+from rosterd_ctl.planning.late_copies import with_unfilled_volumes
 from rosterd_ctl.planning.moves import describe_moves
-from rosterd_ctl.planning.plan import Action, Plan, Request, make_plan
-from rosterd_ctl.planning.questions import may_take_data
+from rosterd_ctl.planning.plan import Action, Request, make_plan
 from rosterd_ctl.project.kinds import has_route
-from rosterd_ctl.project.model import Kind
+from rosterd_ctl.project.model import Document, Kind
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.running import HostState
-from rosterd_ctl.state.drift import describe_retired
 from rosterd_ctl.state.history import Release
 from rosterd_ctl.state.ledger import Attempt, Ledger, Replica
 from rosterd_ctl.state.neighbours import read_neighbours
@@ -42,10 +44,11 @@ from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import Survey
 
 
-def release_version(
+def release_version(  # noqa: PLR0913  the optional ones are keywords
     session: Session,
     request: Request,
     commit: str,
+    findings: Sequence[Finding] = (),
     *,
     allows_new_data: bool,
     copies_data: bool = False,
@@ -57,8 +60,8 @@ def release_version(
     if allows_new_data:
         states = [state.without_missing() for state in states]
     request = with_neighbours(session, request)
-    plan = moving.amend(make_plan(request, states, moving.history))
-    Releaser(session, request, plan, states, commit, rollback_to=rollback_to, moving=moving).release()
+    proposal = Proposal(request, make_plan(request, states, moving.history), states, moving.history)
+    Releaser(session, proposal, findings, commit, rollback_to=rollback_to, moving=moving).release()
 
 
 def with_neighbours(session: Session, request: Request) -> Request:
@@ -74,92 +77,60 @@ def _may_take_names(request: Request) -> bool:
 
 
 class Releaser(Change):
-    """One release. `states` are the hosts as the plan has seen them."""
+    """One release. `findings` are those that its command has made before the plan."""
 
     _release: Release
     _result: Result
 
-    def __init__(  # noqa: PLR0913  the optional ones are keywords
+    def __init__(
         self,
         session: Session,
-        request: Request,
-        plan: Plan,
-        states: Sequence[HostState],
+        proposal: Proposal,
+        findings: Sequence[Finding],
         commit: str,
         *,
         rollback_to: int | None = None,
         moving: Moving | None = None,
     ) -> None:
-        self._session, self._request, self._plan, self._states = session, request, plan, states
+        self._session, self._proposal, self._request = session, proposal, proposal.request
         self._commit, self._rollback_to, self._moving = commit, rollback_to, moving
-        self._services = plan.definitions.project.services.keys()
         self._served_before = session.found.served()
-        self._question = self._make_question()
-        self._warnings = [*plan.warnings, *self._question.doubts, *check_traps(session, request, plan)]
+        self._plan, self._report = check_plan(session, proposal, findings, moving)
 
     def release(self) -> None:
         """Print the plan, and carry it out. Raises CtlError unless the requested project runs in the end."""
         self._print_plan()
         if self._plan.is_empty:
-            self._print_warnings()
-            options = self._session.options
-            confirm(self._question.changes, yes=options.yes or options.is_dry_run, is_printed=True)
+            self._report.print_warnings()
+            if not self._session.options.is_dry_run:
+                self._report.ask()
             record_external(self._session, self._request.external)
             self._confirm_running()
             return
         if self._moving:
-            self._moving.check(self._plan)
+            self._report.add(self._moving.obstacles(self._plan))
         self._session.artifacts.require(self._plan.definitions, self._plan.created)
+        self._report.add(preflight.findings(self._proposal, self._session.hosts))
         self._session.carry_out(self)
         if self._session.options.is_dry_run:
-            self._print_warnings()
-
-    # --- the printed plan ------------------------------------------------------------------------------------------
+            self._report.print_warnings()
 
     def _print_plan(self) -> None:
         """Print what must not be missed, then the steps, and then the notes."""
         plan = self._plan
-        for change in self._question.changes:
-            print_message(f"attention: {change}")
-        self._print_warnings()
+        self._report.print_questions()
+        self._report.print_warnings()
         print_table([("SERVICE", "KIND", "HOSTS", "PLAN"), *plan.rows()])
-        for line in (*plan.images, *describe_moves(self._request.moves)):
+        for line in (*format_changes(plan.image_changes), *describe_moves(self._request.moves)):
             print_message(line)
-        self._print_notes()
-
-    def _print_warnings(self) -> None:
-        for warning in printed_notes.merged(self._warnings, self._services):
-            print_message(f"warning: {warning}")
-
-    def _print_notes(self) -> None:
-        """Print the notes, except the advice that an earlier release has printed."""
-        plan, services = self._plan, self._services
-        seen = {} if log.is_enabled() else self._session.seen.ledger.seen_notes
-        advice = [note for note in plan.notes if note not in plan.urgent_notes]
-        repeated = [note for note in advice if printed_notes.is_seen(note, services, seen)]
-        notes = [note for note in plan.notes if note not in repeated]
-        notes += [describe_retired(container, host.name) for host, container in self._session.retired_containers()]
-        notes += plan.ended_drains(self._served_before)
-        for note in printed_notes.merged(notes, services):
-            print_message(f"note: {note if log.is_enabled() else printed_notes.abridged(note)}")
-        if number := len(printed_notes.merged(repeated, services)):
-            print_message(f"notes as before: {number}, which --verbose shows")
-
-    def _make_question(self) -> Question:
-        if self._plan.is_empty:
-            return Question(printed_notes.merged(self._plan.half_release, self._services))
-        changes, doubts = list(self._plan.questions), [*self._plan.doubts, *self._request.doubts]
-        doubts += data_risks.ending_wals(self._session, self._plan)
-        if not self._request.is_restart:  # it takes no snapshot
-            evicted = data_risks.evicted_snapshots(self._session, self._plan)
-            changes += evicted.changes
-            doubts += evicted.doubts
-        return Question(printed_notes.merged(changes, self._services), doubts, is_printed=True)
+        for copy in plan.late_copies:
+            print_message(f"{copy.service}: copy {copy}")
+        self._report.print_notes(self._session.seen.ledger.seen_notes)
 
     # --- the steps of the session ----------------------------------------------------------------------------------
 
     def question(self) -> Question:
-        return self._question
+        return Question(report=self._report)
 
     def running_migrations(self) -> Sequence[RunningMigration]:
         names = [step.service.name for step in self._plan.steps if step.action is Action.MIGRATE]
@@ -186,9 +157,13 @@ class Releaser(Change):
             records.ledger = self._with_seen_notes(records.ledger)
         records.ledger = self._with_attempt(records.ledger).with_external(self._request.external)
         records.begin(self._release, plan.definitions.placement.layout)
-        documents = {state.name: plan.definitions.document(state, self._release.number) for state in self._states}
+        documents = {state.name: self._document(state) for state in self._proposal.hosts}
         rollout = Rollout(session.context, records, session.artifacts, documents)
         self._result = rollout.carry_out(plan, self._require_free_names)
+
+    def _document(self, host: HostState) -> Document:
+        copies = [copy for copy in self._plan.late_copies if copy.destination.host == host.name]
+        return with_unfilled_volumes(self._plan.definitions.document(host, self._release.number), copies)
 
     def _require_free_names(self) -> None:
         """Raise CtlError if another project has taken a name since the plan was made.
@@ -197,15 +172,14 @@ class Releaser(Change):
         """
         if not _may_take_names(self._request):
             return
-        plan, history = self._plan, self._session.seen.history
-        neighbours = with_neighbours(self._session, self._request).neighbours
-        names = shared_names.judge(plan.definitions, plan.created, plan.removed, self._states, history, neighbours)
-        if names.refusals:
-            raise CtlError(names.refusals[0])
+        proposal = replace(self._proposal, request=with_neighbours(self._session, self._request))
+        for finding in shared_names.findings(proposal):
+            if finding.check is Check.NAME_CLASH:
+                raise CtlError(finding.sentence)
 
     def verify(self) -> None:
         """Report the verification with which the rollout has ended."""
-        self._print_warnings()
+        self._report.print_warnings()
         report_release(self._release, self._plan, self._result, time.monotonic() - self._session.began_at)
 
     # --- what is recorded before the first step --------------------------------------------------------------------
@@ -247,9 +221,8 @@ class Releaser(Change):
         return replace(ledger.with_hosts(before.hosts), attempt=attempt)
 
     def _with_seen_notes(self, ledger: Ledger) -> Ledger:
-        created = [service.name for service in self._plan.created]
-        seen = printed_notes.seen_after(self._plan.notes, self._services, created, ledger.seen_notes)
-        return replace(ledger, seen_notes=seen)
+        untouched = self._proposal.project.services.keys() - self._proposal.created_names
+        return replace(ledger, seen_notes=self._report.seen_after(ledger.seen_notes, untouched))
 
     def _faults_in(self, observed: Observation) -> list[Fault]:
         return observed.faults(unchanged_state(self._plan.result, observed.hosts))

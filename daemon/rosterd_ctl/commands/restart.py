@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 
+from rosterd_ctl.checks.finding import Finding
+from rosterd_ctl.checks.proposal import Proposal
+from rosterd_ctl.checks.unapplied import edits_before_restart
 from rosterd_ctl.commands.releaser import Releaser, with_neighbours
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning.restart import RestartPlanner, restart_request
-from rosterd_ctl.planning.unapplied import edits_before_restart
 
 
 def restart(session: Session, named: Sequence[str], *, with_dependents: bool) -> None:
@@ -18,10 +19,12 @@ def restart(session: Session, named: Sequence[str], *, with_dependents: bool) ->
     seen = session.survey()
     request = restart_request(named, seen.states, seen.history, with_dependents=with_dependents)
     request = with_neighbours(session, request)
+    findings: list[Finding] = []
     if config := session.chosen.config:
         restarted = [request.project.services[name] for name in request.named]
-        request = replace(request, warnings=list(edits_before_restart(restarted, config)))
+        findings += edits_before_restart(restarted, config)
     elif session.chosen.checkout.has_project:  # it cannot be read without the options or the secrets of a deploy
         print_message(f"note: a restart applies no edit of the Compose file or .env: {rosterctl('deploy')} does")
     plan = RestartPlanner(request, seen.states, seen.history).plan()
-    Releaser(session, request, plan, seen.states, seen.history.live_releases[-1].commit).release()
+    proposal = Proposal(request, plan, seen.states, seen.history)
+    Releaser(session, proposal, findings, seen.history.live_releases[-1].commit).release()

@@ -13,15 +13,16 @@ from rosterd_ctl.apply.desired import DesiredService, unchanged_state
 from rosterd_ctl.apply.verify import STEADY_S, Fault, Observation
 from rosterd_ctl.commands.change import Change, Question
 from rosterd_ctl.commands.session import Session
-from rosterd_ctl.commands.snapshots import format_age, format_origin
+from rosterd_ctl.commands.snapshots import format_age
 from rosterd_ctl.console import print_message, uninterrupted
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.planning import snapshot_checks
+from rosterd_ctl.planning.snapshot_history import format_origin
 from rosterd_ctl.project.model import Project
 from rosterd_ctl.remote.hosts import Host
-from rosterd_ctl.remote.journals import wal_warnings
+from rosterd_ctl.remote.journals import WAL_REMEDY, wal_warnings
 from rosterd_ctl.remote.lock import CopyFailed, Lock
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import PROJECT, Container, HostState
@@ -105,7 +106,7 @@ class _Restore(Change):
         changes = [loss]
         if plan.stopped:
             changes.append(f"this stops {', '.join(container.name for container in plan.stopped)}")
-        changes += wal_warnings(self._host, snapshot.users_of(self._host, copy))
+        changes += [f"{wal}: {WAL_REMEDY}" for wal in wal_warnings(self._host, snapshot.users_of(self._host, copy))]
         if plan.stopped and self._starts and copy.release != plan.aside.release:
             changes.append(
                 f"{format_origin(plan.aside.release)} then starts on the data of {format_origin(copy.release)}, "

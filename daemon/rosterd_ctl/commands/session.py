@@ -7,9 +7,8 @@ A command declares its `Needs`, and gets a session. To read, it calls `survey`. 
 from __future__ import annotations
 
 import contextlib
-import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Final
@@ -23,15 +22,19 @@ from rosterd_ctl.apply.recovery import recover
 from rosterd_ctl.apply.report import report_recovery
 from rosterd_ctl.apply.result import Result
 from rosterd_ctl.apply.verify import Fault, Observation
+from rosterd_ctl.checks.consent import Consent
+from rosterd_ctl.checks.diffs import Diffs
+from rosterd_ctl.checks.kinds import Check, Command
 from rosterd_ctl.commands.change import Change, Question
 from rosterd_ctl.commands.hosts import Connections, ProjectHosts
 from rosterd_ctl.commands.needs import Connects, Needs, Option, Recovery, Search
 from rosterd_ctl.commands.project import ChosenProject
-from rosterd_ctl.console import confirm, print_message
+from rosterd_ctl.console import confirm, has_terminal, print_message
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.jobs import in_background, in_parallel
+from rosterd_ctl.project.model import Kind
 from rosterd_ctl.remote.engine import FAILURES, Engine, connect_local
-from rosterd_ctl.remote.hosts import Host, find_balancer, members
+from rosterd_ctl.remote.hosts import Host, find_balancer, host_named, members
 from rosterd_ctl.remote.lock import Lock, locked
 from rosterd_ctl.remote.logins import Logins
 from rosterd_ctl.remote.running import Container
@@ -55,6 +58,7 @@ class Options:
     is_dry_run: bool = False
     confirmed_name: str | None = None
     judging: Judging = field(default_factory=Judging)
+    accepted: Collection[Check] = ()
 
 
 @contextlib.contextmanager
@@ -75,6 +79,7 @@ class Session:
     def __init__(self, needs: Needs, chosen: ChosenProject, options: Options, connections: Connections) -> None:
         self._needs, self.chosen, self.options, self._connections = needs, chosen, options, connections
         self._read_ahead_at: float | None = None
+        self.diffs = Diffs()
         self.began_at = time.monotonic()
         self.recovered: Release | None = None
         """The unfinished release that this session has ended."""
@@ -120,7 +125,7 @@ class Session:
         return self.found.reached
 
     def host_named(self, name: str) -> Host:
-        return next(host for host in self.hosts if host.name == name)
+        return host_named(self.hosts, name)
 
     @cached_property
     def balancer(self) -> Host:
@@ -145,16 +150,28 @@ class Session:
     # --- what the hosts have ---------------------------------------------------------------------------------------
 
     @contextlib.contextmanager
-    def reading_ahead(self) -> Iterator[None]:
-        """Read the hosts beside a slow step, such as a build. If that fails, `survey` tries again."""
+    def reading_ahead(self, built: Collection[str] = ()) -> Iterator[None]:
+        """Read the hosts beside a slow step, such as a build. If that fails, `survey` tries again.
+
+        The `built` services will probably be replaced, so the search for their stored files begins too.
+        """
 
         def read() -> None:
             self.found.read_with_balancers()
             self._read_ahead_at = time.monotonic()
+            self._begin_diffs(built)
 
         _ = self.context  # a missing host or balancer is reported before the slow step
         with in_background(read):
             yield
+
+    def _begin_diffs(self, services: Collection[str]) -> None:
+        """Begin with the running sites and workers. A needless diff would hold up later calls for its container."""
+        for name, service in self.seen.history.services.items():
+            if name in services and service.kind in (Kind.SITE, Kind.WORKER):
+                for state in self.seen.states:
+                    for container in state.running(name):
+                        self.diffs.begin(self.host_named(state.name), container)
 
     def survey(self) -> Survey:
         """Read the project on its hosts, find its further hosts, and recover if the command's plan needs that."""
@@ -237,6 +254,10 @@ class Session:
 
     # --- a change --------------------------------------------------------------------------------------------------
 
+    def consent(self, command: Command) -> Consent:
+        """Return what the options and the Compose file have agreed to for a release."""
+        return Consent(command, self.options.yes, self.options.accepted, self.chosen.targets.accepted, has_terminal())
+
     def carry_out(self, change: Change) -> None:
         """Ask, lock, check that the plan still holds, act and verify. Raises CtlError."""
         self._ask(change.question())
@@ -255,11 +276,12 @@ class Session:
         """Return if the user agrees. Raises Refused."""
         options = self.options
         lacks_name = question.needs_project_name and options.confirmed_name is None
-        if options.is_dry_run or not lacks_name:
-            yes = options.yes or options.is_dry_run
-            confirm(question.changes, yes=yes, doubts=question.doubts, is_printed=question.is_printed)
-        elif sys.stdin.isatty():
-            confirm(question.changes, yes=True, doubts=question.doubts)  # the name is the answer
+        if question.report and not options.is_dry_run:
+            question.report.ask()
+        elif options.is_dry_run or not lacks_name:
+            confirm(question.changes, yes=options.yes or options.is_dry_run)
+        elif has_terminal():
+            confirm(question.changes, yes=True)  # the name is the answer
             self._require_name(click.prompt("To go on, type the project's name", err=True).strip())
         else:
             raise Refused(f"nothing was changed: to delete this data for good, give --yes --confirm {self.project}")

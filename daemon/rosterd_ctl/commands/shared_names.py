@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from rosterd_ctl.checks.shared_names import present_warnings
 from rosterd_ctl.commands.session import Session
-from rosterd_ctl.planning.shared_names import present_warnings
 from rosterd_ctl.project.model import Project
 from rosterd_ctl.state.neighbours import read_neighbours
 

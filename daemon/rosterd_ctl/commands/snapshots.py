@@ -7,6 +7,7 @@ from typing import Final
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_table
 from rosterd_ctl.jobs import in_parallel
+from rosterd_ctl.planning.snapshot_history import format_origin
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.snapshots import list_snapshots
 from rosterd_node.lock import snapshots
@@ -37,10 +38,6 @@ def show(session: Session) -> None:
         session.survey()
         session.warn_if_unknown()
     print_table(table)
-
-
-def format_origin(release: int | None) -> str:
-    return f"release {release}" if release else "no known release"
 
 
 def format_age(seconds: float) -> str:

@@ -28,13 +28,6 @@ class ImageChange:
             return False
         return bool(self.after.date) and self.after.date < self.before.date
 
-    @property
-    def question(self) -> str:
-        return (
-            f"{self.service}: this machine's {self.after.name} was built on {self.after.date}, and would replace "
-            f"a newer image of {self.before.date}. To avoid a downgrade, run `docker pull {self.after.name}`"
-        )
-
 
 def image_changes(services: Sequence[Service], hosts: Sequence[HostState], history: History) -> list[ImageChange]:
     """Return a change for each image that these services have last run, and will no longer run."""

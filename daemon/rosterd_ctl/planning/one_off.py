@@ -8,8 +8,8 @@ from typing import Final
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import rosterctl
-from rosterd_ctl.planning.checks import require_data
 from rosterd_ctl.planning.definitions import Definitions
+from rosterd_ctl.planning.missing_data import require_data
 from rosterd_ctl.planning.placement import placement_on
 from rosterd_ctl.planning.rollback import with_own_migrations
 from rosterd_ctl.project.model import Document, Kind, Service

@@ -12,19 +12,12 @@ from graphlib import TopologicalSorter
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning import (
-    checks,
-    limits,
-    notes,
-    questions,
-    reachability,
-    role_advice,
     roles,
-    shared_names,
-    unapplied,
 )
 from rosterd_ctl.planning.carry_over import carry_over, predates_details
 from rosterd_ctl.planning.definitions import Definitions
-from rosterd_ctl.planning.image_changes import format_changes, image_changes
+from rosterd_ctl.planning.image_changes import ImageChange, image_changes
+from rosterd_ctl.planning.late_copies import LateCopy
 from rosterd_ctl.planning.moves import Move
 from rosterd_ctl.planning.placement import place
 from rosterd_ctl.planning.rollback import changed_migrations
@@ -32,8 +25,6 @@ from rosterd_ctl.project import guesses, units
 from rosterd_ctl.project.graphs import dependencies_first, inverted, reachable
 from rosterd_ctl.project.model import APP, Document, External, Kind, Project, Service, Storage
 from rosterd_ctl.remote.running import CONFIG_HASH, Container, HostState
-from rosterd_ctl.remote.serving import Serving
-from rosterd_ctl.state.drift import describe_restored, drift
 from rosterd_ctl.state.endpoints import Neighbours
 from rosterd_ctl.state.history import History
 
@@ -65,6 +56,12 @@ class Step:
     """The changed apps behind this site, in their order. They are replaced while its requests are held."""
     proxies: tuple[str, ...] = ()
     """The services that must find its new address. An app's own site is not among them."""
+    late_copies: tuple[LateCopy, ...] = ()
+    """What is copied out of its old container, once that has stopped."""
+
+    def with_late_copies(self, copies: Sequence[LateCopy]) -> Step:
+        own = tuple(copy for copy in copies if copy.service == self.service.name)
+        return replace(self, late_copies=own, apps=tuple(app.with_late_copies(copies) for app in self.apps))
 
     @property
     def parts(self) -> tuple[Step, ...]:
@@ -86,6 +83,8 @@ class Step:
     def stop_first_reason(self) -> str:
         if self.apps:
             return f"it is one unit with {', '.join(app.service.name for app in self.apps)}"
+        if self.late_copies:
+            return "its files are copied"
         return self.service.stop_first_reason
 
     def __str__(self) -> str:
@@ -107,8 +106,6 @@ class Request:
     """Services of the file that are left alone, since their profile is not on."""
     config_hashes: Mapping[str, str] = field(default_factory=dict)
     """What plain Compose would label each service's containers with."""
-    doubts: Sequence[str] = ()
-    """About the checkout. They stop no script."""
     is_restart: bool = False
     moves: Sequence[Move] = ()
     """The services whose data is copied to their new host first."""
@@ -118,8 +115,6 @@ class Request:
     """What else is on the project's networks, by host."""
     listed_data: Collection[str] = ()
     """The file's `x-rosterd.data`. It also protects what `project` does not have from the file, as in a rollback."""
-    warnings: Sequence[str] = ()
-    """About the Compose file."""
     unpulled: Collection[str] = ()
     """The services whose image is this machine's earlier copy from a registry."""
     off_profile: Document = field(default_factory=dict)
@@ -147,21 +142,15 @@ class Plan:
     left: Mapping[str, str]
     behind: Sequence[str]
     """Those of them that differ from the file."""
-    images: Sequence[str]
-    """A line for each change of image."""
-    notes: Sequence[str]
-    questions: Sequence[str]
+    outdated: Collection[str]
+    """The services that differ from the request, and keep their containers."""
+    image_changes: Sequence[ImageChange]
+    init_jobs: Sequence[str]
+    """The workers that start before the sites, by a guess."""
     returned_migrations: Sequence[str] = ()
     """Those that a rollback makes what they were in its target, without running them."""
-    warnings: Sequence[str] = ()
-    doubts: Sequence[str] = ()
-    """These are a question only at a terminal."""
-    half_release: Sequence[str] = ()
-    """The first of the `questions`. They are asked even if there is nothing else to do."""
     new_data: Sequence[str] = ()
     """The sites and workers that become data. The history has to record that, even if no container changes."""
-    urgent_notes: Sequence[str] = ()
-    """Those of the notes that tell of this run, and are printed each time. The others are advice."""
 
     @property
     def is_empty(self) -> bool:
@@ -176,15 +165,12 @@ class Plan:
     def created(self) -> list[Service]:
         return _created_by(self.all_steps)
 
-    def ended_drains(self, serving: Serving) -> Iterator[str]:
-        """A drain belongs to a container, so it ends when that is replaced."""
-        drained = {(server.service, server.host) for server in serving.servers if server.is_drained}
-        for step in self.all_steps:
-            for host in (host for host in step.replicas if (step.service.name, host) in drained):
-                yield (
-                    f"{step.service.name} is drained on {host}, and its new containers there get requests: "
-                    "drain them afterwards, or take that host out of x-rosterd.hosts"
-                )
+    @property
+    def late_copies(self) -> list[LateCopy]:
+        return [copy for step in self.all_steps for copy in step.late_copies]
+
+    def with_late_copies(self, copies: Sequence[LateCopy]) -> Plan:
+        return replace(self, steps=[step.with_late_copies(copies) for step in self.steps])
 
     def rows(self) -> Iterator[tuple[str, ...]]:
         """Yield each service with its kind, its hosts, and what happens to it."""
@@ -207,7 +193,7 @@ def _created_by(steps: Sequence[Step]) -> list[Service]:
 
 
 def make_plan(request: Request, hosts: Sequence[HostState], history: History) -> Plan:
-    """Return the steps from what the hosts have to the requested project. Raises Refused, with all obstacles."""
+    """Return the steps from what the hosts have to the requested project. Raises Refused if no plan exists."""
     return Planner(request, hosts, history).plan()
 
 
@@ -240,17 +226,10 @@ class Planner:
         steps, removed = self._steps(), self._removed()
         all_steps = _with_apps(steps)
         created, stepped = _created_by(all_steps), {step.service.name for step in all_steps}
-        names = self._shared_names(created, removed)
-        self._refuse_obstacles(all_steps, names.refusals)
         started = {service.name for service in created}
         untouched = [service for name, service in self._services.items() if name not in started]
         outdated = [service for service in untouched if not self._is_current(service)]
         behind = ({service.name for service in outdated} - stepped) | self._left_on_old_image(created)
-        changes = image_changes(created, self._hosts, self._history)
-        downgrades = [change.question for change in changes if change.is_downgrade and not self._request.is_rollback]
-        advice = self._role_advice(created, behind=[service for service in outdated if service.kind is Kind.DATA])
-        advice.warnings += reachability.front_warnings(self._definitions, stepped)
-        urgent_notes = list(self._urgent_notes(created))
         return Plan(
             definitions=self._definitions,
             result=self._result(untouched, outdated, removed),
@@ -258,14 +237,10 @@ class Planner:
             removed=removed,
             left={service.name: self._left_reason(service) for service in untouched if service.name not in stepped},
             behind=[] if self._request.is_rollback else sorted(behind),
-            images=list(format_changes(changes)),
-            notes=list(dict.fromkeys([*urgent_notes, *self._notes(created), *advice.notes, *names.notes])),
-            questions=list(dict.fromkeys([*advice.all_questions, *downgrades, *self._questions(created, removed)])),
-            urgent_notes=urgent_notes,
+            outdated={service.name for service in outdated},
+            image_changes=image_changes(created, self._hosts, self._history),
+            init_jobs=[service.name for service in created if self._is_init_job(service)],
             returned_migrations=self._returned_migrations,
-            warnings=[*self._request.warnings, *advice.warnings, *names.warnings],
-            doubts=advice.doubts,
-            half_release=advice.half_release,
             new_data=self._new_data,
         )
 
@@ -557,70 +532,6 @@ class Planner:
 
     # --- what the user is told -------------------------------------------------------------------------------------
 
-    def _dangers_to_data(self, step: Step) -> Iterator[str]:
-        """Yield how a step would start without its data, or on data that is newer than its image."""
-        service = step.service
-        for host in self._placed[service.name]:
-            if step.action.keeps_container:
-                for container in host.of(service.name):
-                    yield from checks.missing_data(container.mounts.values(), host)
-                continue
-            yield from checks.missing_data(self._definitions.mounts(service, host), host)
-            has_other_image = host.data_images.get(service.name) not in (None, service.image.fingerprint)
-            if self._request.is_rollback and service.kind is Kind.DATA and has_other_image:
-                yield f"it is gone, and another image has run on its data: run {rosterctl('deploy', service.name)}"
-
-    def _shared_names(self, created: Sequence[Service], removed: Sequence[str]) -> shared_names.SharedNames:
-        request = self._request
-        names = shared_names.judge(self._definitions, created, removed, self._hosts, self._history, request.neighbours)
-        return names.without_refusals() if request.is_rollback or request.is_restart else names
-
-    def _refuse_obstacles(self, steps: Sequence[Step], name_clashes: Sequence[str]) -> None:
-        """Raise Refused with all that stands in the way of these steps."""
-        obstacles = list(name_clashes)
-        for step in steps:
-            obstacles += [f"{step.service.name}: {danger}" for danger in self._dangers_to_data(step)]
-        created = _created_by(steps)
-        started = {service.name for service in created}
-        for service in created:
-            obstacles += [f"{service.name}: {obstacle}" for obstacle in self._obstacles(service, started)]
-        if not self._request.is_rollback and not self._request.is_restart:
-            for service in self._project.services_of_kind(Kind.DATA):
-                if service.follows_list and service.name not in started:
-                    obstacles += checks.unapplied_protections(service, self._hosts)
-        if obstacles:
-            raise Refused("\n".join(dict.fromkeys(obstacles)))
-
-    def _obstacles(self, service: Service, started: Collection[str]) -> Iterator[str]:
-        """Yield what stands in the way of new containers for one service, in a deploy, a rollback or a restart."""
-        is_new = not any(host.of(service.name) for host in self._hosts)
-        if is_new:
-            yield from checks.renaming_obstacles(self._definitions, service, self._departing_containers)
-        yield from checks.label_errors(self._project.name, service)
-        if not self._request.is_rollback and not self._request.is_restart:
-            replicas = sum(self._replicas(service, host) for host in self._hosts)
-            yield from limits.obstacles(self._project.name, service, replicas, self._history.services.get(service.name))
-        yield from self._lost_variables(service)
-        for host in self._placed[service.name]:
-            yield from checks.obstacles(self._definitions, service, host, started)
-
-    @cached_property
-    def _departing_containers(self) -> list[tuple[HostState, Container]]:
-        """Return the containers of the services that have left the file."""
-        known = {*self._services, *self._request.inactive}
-        departing = []
-        for host in self._hosts:
-            departing += [(host, container) for container in host.containers if container.service not in known]
-        return departing
-
-    def _lost_variables(self, service: Service) -> Iterator[str]:
-        """Yield the variables whose loss is refused.
-
-        A rollback, and a deploy to this machine's own engine, only ask about them.
-        """
-        if not self._request.is_rollback and any(host.url for host in self._hosts):
-            yield from checks.lost_variables(service, self._hosts, self._released.services.get(service.name))
-
     def _left_on_old_image(self, created: Sequence[Service]) -> set[str]:
         """Return the services of other profiles that run an image which this release replaces."""
         replaced_images = set()
@@ -646,80 +557,5 @@ class Planner:
             return "left alone by a rollback"
         if self._is_current(service):
             return "unchanged"
-        return f"differs, and stays as it is: {rosterctl('deploy', service.name)} applies the change"
-
-    def _role_advice(self, created: Sequence[Service], behind: Sequence[Service]) -> role_advice.Advice:
-        """Return what the user should know of the services' roles. `behind` is the data whose change is not applied."""
-        request = self._request
-        if request.is_restart:
-            return role_advice.Advice()
-        if request.is_rollback:
-            return role_advice.for_rollback(request.project, self._project, created, self._history)
-        unasked = [] if request.named else behind
-        return role_advice.for_deploy(self._definitions, created, unasked, self._history)
-
-    def _urgent_notes(self, created: Sequence[Service], /) -> Iterator[str]:
-        """Yield what the user should know of the hosts as they are now."""
-        advised_rollbacks = {describe_restored(service.name, self._hosts, self._history) for service in created}
-        for note in drift(self._hosts, self._history):
-            if not (self._request.is_rollback and note in advised_rollbacks):
-                yield note
-        if self._request.runs_migrations:
-            yield from self._skipped_migrations().values()
-        if not created:  # the user has expected a change
-            yield from self._unpulled_images()
-
-    def _skipped_migrations(self) -> dict[str, str]:
-        return unapplied.skipped_migrations(self._project, self._request.off_profile, self._history)
-
-    def _unpulled_images(self) -> Iterator[str]:
-        services = [self._services[name] for name in self._request.unpulled]
-        return unapplied.unpulled_images(list(filter(self._is_current, services)), self._request.named)
-
-    def _notes(self, created: Sequence[Service], /) -> Iterator[str]:
-        """Yield advice, to which the user need not agree."""
-        for name, guess in guesses.doubts(self._project):
-            if not self._is_current(self._services[name]):
-                yield f"{name}: {guess}"
-        for name in sorted(self._request.inactive):
-            if any(host.running(name) for host in self._hosts):
-                yield f"{name}: runs, and stays as it is: to release it too, give its --profile"
-        left_out = self._request.off_profile.keys() - self._skipped_migrations().keys() - self._released.services.keys()
-        if left_out:
-            yield f"these services are left out, since no --profile names theirs: {', '.join(sorted(left_out))}"
-        yield from self._unpulled_images()
-        if any(service.kind is Kind.SITE for service in created):
-            for job in filter(self._is_init_job, created):
-                yield (
-                    f"{job.name}: may be an init job, and starts before the sites. If it needs one, add a depends_on. "
-                    "If they have to wait for its end, give it `x-rosterd: {kind: migration}`"
-                )
-        yield from notes.service_notes(self._definitions, created, self._history)
-        yield from notes.unused_host_notes(
-            self._definitions, [host for host in self._hosts if host.url in self._request.urls]
-        )
-
-    def _questions(self, created: Sequence[Service], removed: Sequence[str]) -> Iterator[str]:
-        """Yield what the user has to agree to."""
-        layout, started = self._history.layout, {service.name for service in created}
-        for service in created:
-            released = self._released.services.get(service.name)
-            changes = list(questions.service_questions(self._project.name, service, self._hosts, released))
-            for host in self._hosts:
-                if host in self._placed[service.name]:
-                    owners = self._request.neighbours.get(host.name, Neighbours()).data_owners
-                    changes += questions.data_questions(self._definitions, service, host, owners)
-                elif host.running(service.name):
-                    changes.append(f"is stopped on {host.name}, which is no longer among its hosts")
-            yield from (f"{service.name}: {each}" for each in changes)
-        for service in self._services.values():
-            # The history takes the new host of a service that is down, also if this release does not start it.
-            if service.name in started or not any(host.of(service.name) for host in self._hosts):
-                yield from questions.abandoned_data(self._definitions, service, layout, self._request.moves)
-        for name in removed:
-            yield f"{name} is not part of this release, and is stopped; its volumes stay"
-        for name in sorted(layout.urls.keys() - {host.name for host in self._hosts}):
-            yield (
-                f"{name} has left the file and does not respond: what is replaced is retired there. "
-                f"If it has a balancer, give --skip-balancer {name}"
-            )
+        effect = "replaces its container" if service.kind is Kind.DATA else "applies the change"
+        return f"differs, and stays as it is: {rosterctl('deploy', service.name)} {effect}"

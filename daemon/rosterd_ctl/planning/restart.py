@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 from rosterd_ctl.errors import Refused
@@ -14,7 +14,7 @@ from rosterd_ctl.planning.plan import Action, Plan, Planner, Request
 from rosterd_ctl.project.graphs import inverted
 from rosterd_ctl.project.model import Kind, Project, Service
 from rosterd_ctl.remote.running import HostState
-from rosterd_ctl.state.drift import drift, refuse_partly_down
+from rosterd_ctl.state.drift import refuse_partly_down
 from rosterd_ctl.state.history import History
 
 
@@ -85,7 +85,7 @@ def _kept_placement(project: Project, hosts: Sequence[HostState], history: Histo
 
 
 class RestartPlanner(Planner):
-    """Plans a restart with the order and the checks of a deploy in which just the named services have changed."""
+    """Plans a restart with the order of a deploy in which just the named services have changed."""
 
     def plan(self) -> Plan:
         return replace(super().plan(), result=self._request.project, behind=[])
@@ -111,9 +111,3 @@ class RestartPlanner(Planner):
         if service.kind is Kind.MIGRATION or self._history.is_job(service.name):
             return "never run by a restart"
         return "left alone, since it is not named"
-
-    def _urgent_notes(self, _created: Sequence[Service]) -> Iterator[str]:
-        return drift(self._hosts, self._history, skipped=self._request.named)
-
-    def _notes(self, _created: Sequence[Service]) -> Iterator[str]:
-        return iter(())

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from rosterd_ctl.planning.plan import Plan, Step
-from rosterd_ctl.planning.questions import lost_protections
+from rosterd_ctl.planning.protections import lost_protections
 from rosterd_ctl.project.model import Kind
 from rosterd_ctl.state.history import History
 

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator
 from rosterd_ctl.hints import Hint, stop_job
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.project import units
-from rosterd_ctl.project.model import EXTENSION, Kind, Mount, Project, Service, Storage
+from rosterd_ctl.project.model import Kind, Mount, Project, Service, Storage
 from rosterd_ctl.remote.running import ONE_OFF, PROJECT, Container, HostState, lock_name
 
 
@@ -46,15 +46,8 @@ def command_to_stop(project: str, job: Container, url: str) -> Hint:
     return stop_job(url, job.name, "" if owner == project else owner)
 
 
-def obstacles(definitions: Definitions, service: Service, host: HostState) -> Iterator[str]:
-    """Yield why a site cannot have the snapshot that it asks for."""
-    if service.takes_snapshot:
-        for cause in hindrances(definitions, service, host):
-            yield f"{cause}, or remove {EXTENSION}.snapshot"
-
-
-def hindrances(definitions: Definitions, site: Service, host: HostState) -> Iterator[str]:
-    """Yield why a site could not have a snapshot, whether or not it asks for one."""
+def hindrances(definitions: Definitions, site: Service, host: HostState) -> Iterator[tuple[str, str]]:
+    """Yield why a site could not have a snapshot, whether or not it asks for one, each with the remedy."""
     unit = unit_of(definitions.project, site)
     causes = [cause for part in unit for cause in _foreign_mounts(definitions.project, part, host)]
     yield from causes or _other_writers(definitions, unit, planned_sources(definitions, site, host), host)
@@ -75,24 +68,26 @@ def bypass(project: Project, site: Service) -> str:
     return ""
 
 
-def _foreign_mounts(project: Project, service: Service, host: HostState) -> Iterator[str]:
+def _foreign_mounts(project: Project, service: Service, host: HostState) -> Iterator[tuple[str, str]]:
     """Yield the mounts that a snapshot cannot cover, since programs that no release sees may write them."""
     if service.definition.get("volumes_from"):
-        yield "a snapshot does not cover `volumes_from`: name those volumes under `volumes`"
+        yield "a snapshot does not cover `volumes_from`", "name those volumes under `volumes`"
     for mount in (mount for mount in service.mounts if mount.holds_data):
         remedy = "mount it with :ro, move its data into a plain volume of the project"
         if mount.storage is Storage.PATH:
-            yield f"a snapshot cannot take back the host path {mount.source}: {remedy}"
+            yield f"a snapshot cannot take back the host path {mount.source}", remedy
         elif mount.storage is Storage.VOLUME and mount.source:
             volume, present = project.volumes[mount.source], host.volumes.get(mount.source, {})
             drivers = {volume.get("driver", "local"), present.get("Driver", "local")}
             if volume.get("external"):
-                yield f"a snapshot cannot take back the external volume {mount.source}: {remedy}"
+                yield f"a snapshot cannot take back the external volume {mount.source}", remedy
             elif drivers != {"local"} or volume.get("driver_opts") or present.get("Options"):
-                yield f"a snapshot cannot take back {mount.source}, which has a driver or its options: {remedy}"
+                yield f"a snapshot cannot take back {mount.source}, which has a driver or its options", remedy
 
 
-def _other_writers(definitions: Definitions, unit: list[Service], sources: list[str], host: HostState) -> Iterator[str]:
+def _other_writers(
+    definitions: Definitions, unit: list[Service], sources: list[str], host: HostState
+) -> Iterator[tuple[str, str]]:
     """Yield the services and containers outside the unit that may write its data."""
     known = {part.name for part in unit}
     sharers = definitions.source_indexes[host.name].overlapping(sources)
@@ -101,15 +96,15 @@ def _other_writers(definitions: Definitions, unit: list[Service], sources: list[
             continue
         known.add(other.name)
         if other.kind is Kind.MIGRATION:
-            yield f"{other.name} would change its data before the snapshot: run that command at the site's start"
+            yield f"{other.name} would change its data before the snapshot", "run that command at the site's start"
         else:
-            yield f"a snapshot would take back what {other.name} writes to its data: give that mount :ro"
+            yield f"a snapshot would take back what {other.name} writes to its data", "give that mount :ro"
     siblings = sorted((each for name in sharers - known for each in host.all_of(name)), key=host.containers.index)
     for container in writers(definitions.project.name, (*siblings, *host.neighbours), sources):
         remedy = "stop that container"
         if container.labels.get(ONE_OFF) == "True":
             remedy += f" with {command_to_stop(definitions.project.name, container, host.url)}"
-        yield f"{container.name} on {host.name} may write its data too: {remedy}"
+        yield f"{container.name} on {host.name} may write its data too", remedy
 
 
 def _placed_on(definitions: Definitions, services: Iterable[Service], host: HostState) -> list[Service]:

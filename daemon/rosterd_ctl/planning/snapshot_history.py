@@ -50,3 +50,7 @@ def _last_kept(site: str, history: History) -> int:
 
 def _before_releases(site: str, copies: Sequence[Copy]) -> list[Copy]:
     return [copy for copy in copies if copy.site == site and copy.reason == BEFORE_RELEASE]
+
+
+def format_origin(release: int | None) -> str:
+    return f"release {release}" if release else "no known release"

@@ -58,6 +58,8 @@ class Targets:
     others: Sequence[str] = ()
     addresses: dict[str, str] = field(default_factory=dict)
     data: Sequence[str] = ()
+    accepted: Mapping[str, Sequence[str]] = field(default_factory=dict, repr=False)
+    """The `accept` of each service."""
     dotted_keys: Sequence[str] = field(default=(), repr=False)
     lost_keys: Sequence[str] = field(default=(), repr=False)
     """These two have a message for each key that has no effect."""
@@ -336,16 +338,17 @@ class Checkout:
 
     def _parse_targets(self, written: Document) -> Targets:
         keys = parse_project_keys(written)
-        service_hosts: list[str] = []
-        for name, service in written.get("services", {}).items():
-            service_hosts += parse_service_keys(name, service).hosts
+        service_keys = {
+            name: parse_service_keys(name, service) for name, service in written.get("services", {}).items()
+        }
         targets = Targets(
             name=written["name"],
             hosts=self._selection.hosts or keys.hosts or (OWN_ENGINE,),
             balancers=keys.balancers,
-            others=service_hosts,
+            others=[host for own in service_keys.values() for host in own.hosts],
             addresses=dict(keys.addresses),
             data=keys.data or (),
+            accepted={name: own.accept for name, own in service_keys.items() if own.accept},
             dotted_keys=tuple(dotted_keys(written)),
             lost_keys=tuple(self._lost_keys(written)),
         )

@@ -6,15 +6,15 @@ below `x-`, so a typing error would otherwise send a release to this machine.
 
 from __future__ import annotations
 
+import posixpath
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from difflib import get_close_matches
 from typing import Any, TypeVar
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.model import APP, EXTENSION, Document, Kind
-from rosterd_node.registrar.labels import PREFIX
 
 Parser = Callable[[str, object], object]
 """Takes a key's full name and its value, in which every scalar is text. Returns the typed value, or raises Refused."""
@@ -40,6 +40,14 @@ def _parse_services(name: str, value: object) -> tuple[str, ...]:
     if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
         raise Refused(f"{name} needs a list of services, such as [db, redis], or [] for none")
     return tuple(dict.fromkeys(value))  # several Compose files may each list a service
+
+
+def _parse_accepted(name: str, value: object) -> tuple[str, ...]:
+    if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
+        raise Refused(f"{name} needs a list of ids and paths, such as [open-port, /app/static]")
+    if patterns := [item for item in value if "*" in item]:
+        raise Refused(f"{name} has {patterns[0]}, but knows no patterns: write a file, or a folder for all below it")
+    return tuple(posixpath.normpath(f"/{item.lstrip('/')}") if item.startswith("/") else item for item in value)
 
 
 def _parse_kind(name: str, value: object) -> str:
@@ -82,6 +90,8 @@ class ServiceKeys:
     hosts: tuple[str, ...] = _key(_parse_hosts, tuple)
     kind: str = _key(_parse_kind, str)
     snapshot: bool = _key(_parse_flag, bool)
+    accept: tuple[str, ...] = _key(_parse_accepted, tuple)
+    """The ids of the warnings that are meant, and the paths that may end with its container."""
 
 
 Keys = TypeVar("Keys", ProjectKeys, ServiceKeys)
@@ -95,16 +105,6 @@ def parse_project_keys(document: Document) -> ProjectKeys:
 def parse_service_keys(name: str, service: Document) -> ServiceKeys:
     """Return the keys of one service. Raises Refused."""
     return _parse(ServiceKeys, service, where=f"{name}: ")
-
-
-def misplaced_keys(document: Document) -> Iterator[str]:
-    """Yield a warning for each service that has rosterd's labels or keys below `deploy`, where Swarm has labels."""
-    for name, service in document.get("services", {}).items():
-        deploy = service.get("deploy", {})
-        if labels := sorted(label for label in deploy.get("labels", ()) if label.startswith(PREFIX)):
-            yield f"{name}: {', '.join(labels)} below deploy.labels has no effect: move it to services.{name}.labels"
-        if EXTENSION in deploy:
-            yield f"{name}: {EXTENSION} below deploy has no effect: move it to services.{name}.{EXTENSION}"
 
 
 def _parse(model: type[Keys], section: Document, where: str) -> Keys:

@@ -365,14 +365,14 @@ def _is_named_as_worker(service: Service) -> bool:
 # --- for the plan --------------------------------------------------------------------------------------------------
 
 
-def doubts(project: Project) -> Iterator[tuple[str, str]]:
+def doubts(project: Project) -> Iterator[tuple[str, str, str]]:
     """Yield each service whose kind is in doubt, with the reason for the guess and the key that overrides it."""
     for service in project.services_of_kind(Kind.WORKER):
         if service.declared_kind:
             continue
         for site, reason in sites_in_front(project, service).items():
             remedy = "If not, give it `x-rosterd: {kind: worker}`, or `x-rosterd: {kind: data}`"
-            yield service.name, f"is the app behind {site}, since {reason}. {remedy}"
+            yield service.name, f"is the app behind {site}, since {reason}", remedy
 
     for service in guessed_data(project):
         if sites := sites_in_front(project, service):
@@ -385,4 +385,4 @@ def doubts(project: Project) -> Iterator[tuple[str, str]]:
             continue
         if service.writes_only_configuration:
             remedy = f"If it only reads its mounts, add :ro to them. {remedy}"
-        yield service.name, f"counts as data, since {reason}. {remedy}"
+        yield service.name, f"counts as data, since {reason}", remedy

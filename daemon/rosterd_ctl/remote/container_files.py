@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import posixpath
+import tarfile
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import datetime
 from http import HTTPStatus
@@ -31,11 +34,12 @@ class Changes:
 class FileStatus:
     is_regular: bool
     changed_at: float
+    size: int
 
 
-def read_changes(engine: Engine, container: str, timeout_s: float = TIMEOUT_S) -> Changes:
-    """Return what `docker diff` prints. The SDK's call has no time limit of its own."""
-    response = engine.api.get(container_url(engine, container, "changes"), timeout=timeout_s)
+def read_changes(engine: Engine, container: str) -> Changes:
+    """Return what `docker diff` prints."""
+    response = engine.api.get(container_url(engine, container, "changes"), timeout=TIMEOUT_S)
     response.raise_for_status()
     kinds = {change["Path"]: change["Kind"] for change in response.json() or ()}
     parents = set(map(posixpath.dirname, kinds))
@@ -50,7 +54,28 @@ def read_status(engine: Engine, container: str, path: str, timeout_s: float = TI
         return None
     response.raise_for_status()
     status = decode_json_header(response.headers["X-Docker-Container-Path-Stat"])
-    return FileStatus(not status["mode"] & _TYPE_BITS, datetime.fromisoformat(status["mtime"]).timestamp())
+    changed_at = datetime.fromisoformat(status["mtime"]).timestamp()
+    return FileStatus(not status["mode"] & _TYPE_BITS, changed_at, status["size"])
+
+
+def find_file(engine: Engine, container: str, path: str, is_wanted: Callable[[str], bool]) -> str:
+    """Return the first wanted file at or below a path, also inside a mount; empty if there is none."""
+    with archive_entries(engine, container, path) as entries:
+        files = (posixpath.join(posixpath.dirname(path), entry.name) for entry in entries if entry.isfile())
+        return next(filter(is_wanted, files), "")
+
+
+@contextlib.contextmanager
+def archive_entries(engine: Engine, container: str, path: str) -> Iterator[Iterator[tarfile.TarInfo]]:
+    """Yield the entries of a path's archive, or none if it is missing. Only as much is fetched as the block reads."""
+    url, params, headers = container_url(engine, container, "archive"), {"path": path}, {"Accept-Encoding": "identity"}
+    with engine.api.get(url, params=params, headers=headers, stream=True, timeout=TIMEOUT_S) as response:
+        if response.status_code == HTTPStatus.NOT_FOUND:
+            yield iter(())
+            return
+        response.raise_for_status()
+        with tarfile.open(fileobj=response.raw, mode="r|") as tar:
+            yield iter(tar)
 
 
 def container_url(engine: Engine, container: str, resource: str) -> str:

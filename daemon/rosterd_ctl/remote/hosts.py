@@ -216,6 +216,10 @@ def members(urls: Sequence[str], stack: contextlib.ExitStack, logins: Logins) ->
     return list(hosts.values())
 
 
+def host_named(hosts: Sequence[Host], name: str) -> Host:
+    return next(host for host in hosts if host.name == name)
+
+
 def find_balancer(hosts: Sequence[Host]) -> Host:
     """Return the first of these hosts whose balancer runs. Raises Refused."""
     for host in hosts:

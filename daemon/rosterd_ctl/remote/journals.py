@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from typing import Final
 
 from rosterd_ctl.project.model import Storage
+from rosterd_ctl.remote.container_files import read_status
 from rosterd_ctl.remote.engine import ignore_failure
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import Container
 from rosterd_node.lock import journals
+
+WAL_REMEDY: Final = "mount the database's folder instead"
 
 
 def wal_warnings(host: Host, containers: Iterable[Container]) -> Iterator[str]:
@@ -20,8 +24,17 @@ def wal_warnings(host: Host, containers: Iterable[Container]) -> Iterator[str]:
             if is_alone and _has_file(host, container, mount.target + journals.WAL):
                 yield (
                     f"{mount.target} is mounted alone, so its WAL ends with the container {container.name} on "
-                    f"{host.name}, and the latest writes may be lost: mount the database's folder instead"
+                    f"{host.name}, and the latest writes may be lost"
                 )
+
+
+def open_journal(host: Host, container: Container, database: str) -> str:
+    """Return the journal without which a copy of a database would lack writes, or be damaged; empty if it has none."""
+    for path in (database + journals.WAL, f"{database}-journal"):
+        status = read_status(host.engine, container.id, path)
+        if status and status.size:
+            return path
+    return ""
 
 
 def _has_file(host: Host, container: Container, path: str) -> bool:

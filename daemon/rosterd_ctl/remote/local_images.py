@@ -6,13 +6,14 @@ import contextlib
 import os
 import posixpath
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 
-from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import run, run_process
 from rosterd_ctl.project.builds import BUILD_VARIABLES, Build, Builds, build_tag, image_of
 from rosterd_ctl.project.checkout import Checkout
+from rosterd_ctl.project.graphs import inverted
 from rosterd_ctl.project.model import Document, Image
 from rosterd_ctl.project.upstreams import parse_upstreams
 from rosterd_ctl.remote.build_names import borrowed, has_name
@@ -21,8 +22,22 @@ from rosterd_ctl.remote.images import date_of, fingerprint_of, is_for, labels_of
 from rosterd_node.registrar.containers import exposed_ports
 
 
+@dataclass(slots=True)
+class BuildFaults:
+    """What the builds have gone on with. The caller owns this, since it may also explain a build that fails."""
+
+    empty_secrets: list[tuple[str, str, str]] = field(default_factory=list)
+    """Each with its service, its name and its variable."""
+    other_processors: list[tuple[Build, str]] = field(default_factory=list)
+
+
 def prepare(
-    local: Engine, checkout: Checkout, config: Document, platform: str, suffix: str = ""
+    local: Engine,
+    checkout: Checkout,
+    config: Document,
+    platform: str,
+    suffix: str = "",
+    faults: BuildFaults | None = None,
 ) -> tuple[dict[str, Image], dict[str, str]]:
     """Return the image of each service, and the local id for each fingerprint. Raises Refused."""
     services = config["services"]
@@ -32,7 +47,7 @@ def prepare(
     for service, name in names.items():
         if name not in references:
             references[name] = _fetch(local, config, service, platform, suffix)
-    _build(local, checkout, config, builds)
+    _build(local, checkout, config, builds, faults or BuildFaults())
 
     built = {name for service, name in names.items() if "build" in services[service]}
     images, ids = {}, {}
@@ -47,7 +62,7 @@ def prepare(
 # --- building ----------------------------------------------------------------------------------------------------
 
 
-def _build(local: Engine, checkout: Checkout, config: Document, builds: Builds) -> None:
+def _build(local: Engine, checkout: Checkout, config: Document, builds: Builds, faults: BuildFaults) -> None:
     """Build all images, each after its base. Raises Refused.
 
     A Dockerfile finds another service's image by its usual name, so a new base has that name meanwhile.
@@ -55,13 +70,13 @@ def _build(local: Engine, checkout: Checkout, config: Document, builds: Builds) 
     bases: dict[str, str] = {}
     with contextlib.ExitStack() as names:
         for due in builds.rounds:
-            variables = _secret_variables(checkout, config, due) | local.build_variables
+            variables = _secret_variables(checkout, config, due, faults) | local.build_variables
             if not checkout.build(due, builds.of_service.values(), variables):
                 raise Refused(f"the build has failed, and nothing was changed{_advice_on_buildx()}")
             for name, tag in bases.items():
                 if not has_name(local, tag, name):
                     raise Refused(f"another run has replaced the base image {name} during this build: deploy again")
-            _warn_of_other_processor(local, due)
+            faults.other_processors += _other_processors(local, due)
             for name in builds.bases:
                 if builds.of_image[name] in due:
                     bases[name] = builds.of_image[name].tag
@@ -69,32 +84,29 @@ def _build(local: Engine, checkout: Checkout, config: Document, builds: Builds) 
                     local.tag(bases[name], name)
 
 
-def _warn_of_other_processor(local: Engine, builds: Sequence[Build]) -> None:
-    """Warn of each image that was built for another processor than the hosts'.
+def _other_processors(local: Engine, builds: Sequence[Build]) -> Iterator[tuple[Build, str]]:
+    """Yield each build for another processor than the hosts', with that processor.
 
     Without buildx, Compose ignores the platform. The image may run all the same, if it is cross-compiled.
     """
     for build in builds:
         image = local.inspect_image(build.tag)
         if not is_for(image, build.platform):
-            print_message(
-                f"warning: {build.service} was built for {image['Architecture']}, and may not run on {build.platform}: "
-                "install `docker buildx`, and do not set DOCKER_BUILDKIT=0"
-            )
+            yield build, image["Architecture"]
 
 
-def _secret_variables(checkout: Checkout, config: Document, builds: Sequence[Build]) -> dict[str, str]:
+def _secret_variables(
+    checkout: Checkout, config: Document, builds: Sequence[Build], faults: BuildFaults
+) -> dict[str, str]:
     """Return the variables that are secrets of these builds. Compose would pass a missing one as empty, silently."""
-    used: set[str] = set()
-    for build in builds:
-        used.update(use["source"] for use in build.options.get("secrets", ()))
+    users = inverted({build.service: [use["source"] for use in build.options.get("secrets", ())] for build in builds})
     variables = {}
-    for secret in sorted(used):
+    for secret in sorted(users):
         name = config["secrets"][secret].get("environment")
         if name is None:
             continue
         if (value := checkout.lookup(name)) is None:
-            print_message(f"warning: the build secret {secret} is empty: set {name}, or name its file with --env-file")
+            faults.empty_secrets += [(service, secret, name) for service in users[secret]]
         else:
             variables[name] = value
     return variables

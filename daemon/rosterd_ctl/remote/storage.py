@@ -10,13 +10,11 @@ import tarfile
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass
-from http import HTTPStatus
-from itertools import islice
 from typing import Final
 
 from rosterd_ctl.project.model import Document, Storage
 from rosterd_ctl.project.ownership import User
-from rosterd_ctl.remote.container_files import container_url
+from rosterd_ctl.remote.container_files import archive_entries
 from rosterd_ctl.remote.engine import Engine
 from rosterd_ctl.remote.images import ids_of_user
 from rosterd_ctl.remote.running import PROJECT, Container
@@ -46,16 +44,11 @@ class Entry:
 
 def read_entry(engine: Engine, window: str, path: str) -> Entry | None:
     """Return what is at a path, if anything. It reads only the start of the archive, which may be a large database."""
-    api, url = engine.api, container_url(engine, window, "archive")
-    params, headers = {"path": path}, {"Accept-Encoding": "identity"}
-    with api.get(url, params=params, headers=headers, stream=True, timeout=api.timeout) as response:
-        if response.status_code == HTTPStatus.NOT_FOUND:
+    with archive_entries(engine, window, path) as entries:
+        first = next(entries, None)
+        if first is None:
             return None
-        response.raise_for_status()
-        with tarfile.open(fileobj=response.raw, mode="r|") as tar:
-            entries = iter(tar)
-            first = next(entries)
-            is_empty_folder = first.isdir() and not list(islice(entries, 1))
+        is_empty_folder = first.isdir() and next(entries, None) is None
     return Entry(first.isdir(), is_empty_folder, (first.uid, first.gid), first.mode & 0o777)
 
 

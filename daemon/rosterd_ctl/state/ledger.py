@@ -50,6 +50,8 @@ class Attempt:
     """Why it has failed, if it runs all the same."""
     origins: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """The earlier hosts of each service with data that has moved since the last kept release."""
+    late_copies: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """The places into which the files of an old container were copied, by service. That container has the originals."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +165,10 @@ class Ledger:
     def with_failures(self, failures: Iterable[str]) -> Ledger:
         """Record why the last release has failed, although it is the one to run."""
         return replace(self, attempt=replace(self.attempt, failures=tuple(failures)))
+
+    def with_late_copy(self, service: str, place: str) -> Ledger:
+        places = (*self.attempt.late_copies.get(service, ()), place)
+        return replace(self, attempt=replace(self.attempt, late_copies=self.attempt.late_copies | {service: places}))
 
     def with_retired(self, losers: Iterable[Replica]) -> Ledger:
         retired = {replica.id: replica for replica in (*self.retired, *losers)}

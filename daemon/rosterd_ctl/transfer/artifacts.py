@@ -18,7 +18,6 @@ from rosterd_ctl.state.history import History
 from rosterd_ctl.transfer.files import ship
 from rosterd_ctl.transfer.folders import prepare_folders
 from rosterd_ctl.transfer.host_paths import create_paths
-from rosterd_ctl.transfer.preflight import require_creatable
 
 SENT_IMAGES: Final = "rosterd.invalid/sent"
 """Their names on this machine. Without one, the next build would drop an image that a pruned host may need again."""
@@ -39,12 +38,11 @@ class Artifacts:
         self._users: dict[tuple[str, str], tuple[int, int]] = {}
 
     def require(self, definitions: Definitions, services: Sequence[Service]) -> None:
-        """Raises Refused if anything that these services need is lost, or if their containers cannot be created."""
+        """Raise Refused if an image or a file that these services need is lost."""
         for service in services:
             self._find_image(service.image)
             for _, mount in self._files_of(definitions, service):
                 self._find_files(mount)
-        require_creatable(definitions, services, self.hosts)
 
     def user_of(self, service: Service) -> tuple[int, int]:
         """Return the uid and gid with which a service runs."""

@@ -13,9 +13,7 @@ import subprocess
 import tempfile
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import IO, Any, Final, cast
-
-from docker.errors import NotFound
+from typing import IO, Any, cast
 
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError, Refused
@@ -23,61 +21,9 @@ from rosterd_ctl.hints import docker_on
 from rosterd_ctl.jobs import open_process, run
 from rosterd_ctl.planning.moves import Copy, Place
 from rosterd_ctl.project.model import Project
-from rosterd_ctl.project.sources import SEEDED_AT
-from rosterd_ctl.remote.engine import WITHOUT_PROXY, ignore_failure
-from rosterd_ctl.remote.hosts import Host
+from rosterd_ctl.remote.hosts import Host, host_named
 from rosterd_ctl.remote.running import PROJECT, ROOT
-
-_DATA: Final = "/store/data"
-_PARENT: Final = "/parent"
-_WHOLE: Final = "whole"
-
-_FUNCTIONS: Final = r"""
-set -euo pipefail
-stage=.rosterctl-copy
-archive() { tar --numeric-owner --warning=no-file-ignored --warning=no-timestamp --exclude="data/$stage" "$@"; }
-exactly() { archive --format=posix --acls --xattrs --xattrs-include='user.*' --preserve-permissions "$@"; }
-digest() { archive --format=gnu --sort=name --mtime=@0 -C "$1" -c data | sha256sum | cut -d' ' -f1; }
-unpack() {
-  trap 'rm -rf "$stage"' EXIT
-  mkdir -m 700 "$stage"
-  exactly -C "$stage" -xz
-  found=$(digest "$stage")
-  [ "$found" = "$1" ] || { echo 'the copy differs from the original' >&2; exit 1; }
-  sync -f .
-}
-"""
-_DESCRIBE: Final = rf"""
-if [ -d {_DATA} ]; then
-  kind=folder content=$(find {_DATA} -path "{_DATA}/$stage" -prune -o ! -type d -print -quit)
-else
-  kind=file content=$(stat -c %Y {_DATA} | sed '/^{SEEDED_AT}$/d')
-fi
-found=$(digest /store) || [ $? = 1 ]  # tar's code for a file that has changed meanwhile, as in a dry run
-echo "$kind $found ${{#content}} $(du -sk {_DATA} | cut -f1)"
-"""
-_FIRST_FILE: Final = f'[ -d "{_DATA}/$stage" ] || find {_DATA} ! -type d -print -quit; echo'
-_SEND: Final = "exactly --sparse -C /store -c data | gzip -1"
-_RECEIVE_FOLDER: Final = rf"""
-cd {_DATA}
-rm -rf "$stage"
-find . -mindepth 1 -type d -empty -delete
-unpack "$1"
-exactly --no-recursion -C "$stage" -cf /tmp/folder.tar data
-find "$stage/data" -mindepth 1 -maxdepth 1 -exec mv -t . {{}} +
-rm -r "$stage"
-exactly -C /store -xf /tmp/folder.tar
-sync -f .
-echo {_WHOLE}
-"""
-_RECEIVE_FILE: Final = rf"""
-cd {_PARENT}
-rm -rf "$stage"
-unpack "$1"
-mv -T "$stage/data" "./$2"
-sync -f .
-echo {_WHOLE}
-"""
+from rosterd_ctl.transfer import copy_scripts as scripts
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,29 +60,24 @@ def check_copies(project: Project, copies: Sequence[Copy], hosts: Sequence[Host]
 def differs(copy: Place, original: Place | None, hosts: Sequence[Host]) -> bool:
     """Return whether a copy exists, and has other data than its original."""
     print_message(f"reading {copy}")
-    copied = _read(_host_of(copy, hosts), copy)
+    copied = _read(host_named(hosts, copy.host), copy)
     if copied is None:
         return False
-    content = _read(_host_of(original, hosts), original) if original else None
+    content = _read(host_named(hosts, original.host), original) if original else None
     return content.digest != copied.digest if content else not copied.is_empty
 
 
 def has_content(place: Place, hosts: Sequence[Host]) -> bool:
-    """Return whether a volume or a folder has any file, other than of a copy that was cut."""
-    host = _host_of(place, hosts)
-    return _exists(host, place) and bool(_output_of(_FIRST_FILE, host, place).strip())
-
-
-def _host_of(place: Place, hosts: Sequence[Host]) -> Host:
-    return next(host for host in hosts if host.name == place.host)
+    """Return whether a volume or a path has any data, other than of a copy that was cut."""
+    host = host_named(hosts, place.host)
+    return _exists(host, place) and bool(_output_of(scripts.FIRST_FILE, host, place).strip())
 
 
 class _Copier:
     def __init__(self, project: Project, copy: Copy, hosts: Sequence[Host]) -> None:
         self._project, self._is_read_only = project, copy.is_read_only
         self._source, self._destination = copy.source, copy.destination
-        self._old, self._new = _host_of(copy.source, hosts), _host_of(copy.destination, hosts)
-        self._receiver = f"rosterd-copy-{project.name}"
+        self._old, self._new = host_named(hosts, copy.source.host), host_named(hosts, copy.destination.host)
 
     def keeps_destination(self) -> bool:
         """Return whether a service that only reads gets what the new host has, and say so."""
@@ -155,8 +96,7 @@ class _Copier:
 
     def check(self) -> _Content:
         """Return what the source has. Raises Refused unless the destination can take it."""
-        with ignore_failure("only a run that has lost its connection leaves one", NotFound):
-            self._new.engine.api.remove_container(self._receiver, force=True)
+        scripts.remove_receiver(self._new, self._project.name)
         original = self._read_source()
         self._is_original(_read(self._new, self._destination), original)
         return original
@@ -207,7 +147,7 @@ class _Copier:
 
     def _transfer(self, original: _Content) -> None:
         """Pipe the archive from host to host. Only the receiver's own word counts, since a stream may end early."""
-        send = _command(self._old, [f"--volume={self._source.name}:{_DATA}:ro"], _SEND)
+        send = scripts.command(self._old, [f"--volume={self._source.name}:{scripts.DATA}:ro"], scripts.SEND)
         receive = self._receive_command(original)
         with (
             tempfile.TemporaryFile() as errors,
@@ -215,7 +155,7 @@ class _Copier:
             _running(receive, self._new, archive, errors) as answer,
         ):
             archive.close()  # so that the sender ends with the receiver
-            if answer.read().strip() == _WHOLE.encode():
+            if answer.read().strip() == scripts.WHOLE.encode():
                 return
             errors.seek(0)
             lines = errors.read().decode(errors="replace").strip().splitlines()
@@ -226,11 +166,14 @@ class _Copier:
         )
 
     def _receive_command(self, original: _Content) -> list[str]:
-        options, path = ["--interactive", f"--name={self._receiver}"], self._destination.name
+        options, path = ["--interactive", f"--name={scripts.receiver_of(self._project.name)}"], self._destination.name
         if original.is_folder:
-            return _command(self._new, [*options, f"--volume={path}:{_DATA}"], _RECEIVE_FOLDER, original.digest)
+            return scripts.command(
+                self._new, [*options, f"--volume={path}:{scripts.DATA}"], scripts.RECEIVE_FOLDER, original.digest
+            )
         folder, name = posixpath.split(path)
-        return _command(self._new, [*options, f"--volume={folder}:{_PARENT}"], _RECEIVE_FILE, original.digest, name)
+        options.append(f"--volume={folder}:{scripts.PARENT}")
+        return scripts.command(self._new, options, scripts.RECEIVE_FILE, original.digest, f"./{name}")
 
 
 def _exists(host: Host, place: Place) -> bool:
@@ -243,23 +186,16 @@ def _read(host: Host, place: Place) -> _Content | None:
     """Return what a volume or a path has, or None if it is missing. Raises CtlError."""
     if not _exists(host, place):
         return None
-    kind, digest, content_length, size_kb = _output_of(_DESCRIBE, host, place).split()
+    kind, digest, content_length, size_kb = _output_of(scripts.DESCRIBE, host, place).split()
     return _Content(kind == "folder", digest, content_length == "0", int(size_kb))
 
 
 def _output_of(script: str, host: Host, place: Place) -> str:
     """Run a script that reads a place. Raises CtlError."""
-    done = run(_command(host, [f"--volume={place.name}:{_DATA}:ro"], script), host.engine.environ)
+    done = run(scripts.command(host, [f"--volume={place.name}:{scripts.DATA}:ro"], script), host.engine.environ)
     if done.returncode or not done.stdout.endswith("\n"):
         raise CtlError(f"cannot read {place}: {done.stderr.strip() or 'the connection was cut'}")
     return done.stdout
-
-
-def _command(host: Host, options: Sequence[str], script: str, *arguments: str) -> list[str]:
-    """Return the command that runs a script as root. It has no log, which would get a further copy of the data."""
-    isolation = ["--network=none", "--user=0", "--userns=host", "--security-opt=label=disable", *WITHOUT_PROXY]
-    docker = ["docker", "run", "--rm", "--log-driver=none", "--no-healthcheck", "--sig-proxy=false", *isolation]
-    return [*docker, *options, "--entrypoint=bash", host.image, "-c", _FUNCTIONS + script, "copy", *arguments]
 
 
 @contextlib.contextmanager

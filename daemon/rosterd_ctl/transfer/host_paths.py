@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.project.model import Service, Storage
 from rosterd_ctl.project.ownership import User
-from rosterd_ctl.remote.engine import ignore_failure
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.remote.storage import Entry, give_source, read_source
@@ -30,22 +29,19 @@ def create_paths(definitions: Definitions, services: Sequence[Service], hosts: S
             give_source(host.engine, host.image, path, folder.owner, folder.mode)
 
 
-def closed_path_warnings(
+def closed_paths(
     definitions: Definitions, services: Sequence[Service], hosts: Sequence[Host], user_of: UserOf
-) -> list[str]:
-    """Return a warning for each folder of a host that one of these services is to write, and cannot."""
-    warnings: list[str] = []
-    with ignore_failure("a release does not depend on this warning"):
-        for host, state, paths in _written_paths(definitions, services, hosts, user_of):
-            missing = host.missing_among(paths)
-            for path, writers in paths.items():
-                found = _new_folder(writers) if path in missing else read_source(host.engine, host.image, path)
-                if found and found.is_folder:
-                    warnings += _describe_closed(state, path, found, writers)
-    return warnings
+) -> Iterator[tuple[str, str, str]]:
+    """Yield each service that is to write a folder of a host and cannot, with the fact and the remedy."""
+    for host, state, paths in _written_paths(definitions, services, hosts, user_of):
+        missing = host.missing_among(paths)
+        for path, writers in paths.items():
+            found = _new_folder(writers) if path in missing else read_source(host.engine, host.image, path)
+            if found and found.is_folder:
+                yield from _describe_closed(state, path, found, writers)
 
 
-def _describe_closed(host: HostState, path: str, folder: Entry, writers: _Writers) -> Iterator[str]:
+def _describe_closed(host: HostState, path: str, folder: Entry, writers: _Writers) -> Iterator[tuple[str, str, str]]:
     for service, (uid, gid) in writers.items():
         # It may write only the folders below, or nothing at all, so one warning is enough.
         is_in_use = path in host.data.get(service, {}).values() and not folder.is_empty_folder
@@ -54,10 +50,8 @@ def _describe_closed(host: HostState, path: str, folder: Entry, writers: _Writer
         remedy = f"run `sudo chown {uid}:{gid} {shlex.quote(path)}` there"
         if len(set(writers.values())) > 1:
             remedy = "give its writers one `user`, or a group that may write it"
-        yield (
-            f"{service}: its user {uid} cannot write {path} on {host.name}, which belongs to user {folder.owner[0]}: "
-            f"{remedy}. If it only reads that folder, add :ro"
-        )
+        fact = f"its user {uid} cannot write {path} on {host.name}, which belongs to user {folder.owner[0]}"
+        yield service, fact, f"{remedy}. If it only reads that folder, add :ro"
 
 
 def _new_folder(writers: _Writers) -> Entry:

@@ -1,4 +1,4 @@
-"""The releases' part of `make simulate`. `SEQUENCES`, `DATA_SEQUENCES` and `MOVE_SEQUENCES` have the seeds.
+"""The releases' part of `make simulate`. The variables in `KINDS` have the seeds.
 
 `MAX_S` limits the time of each kind, and `JOBS` the number of processes.
 """
@@ -11,6 +11,7 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 
 from tests.simulation.releases.data_sequences import DataSequence
+from tests.simulation.releases.late_sequences import KilledCopy, LateSequence
 from tests.simulation.releases.move_sequences import MoveSequence
 from tests.simulation.releases.sequences import Sequence, violation
 
@@ -18,6 +19,8 @@ KINDS = (
     ("SEQUENCES", "1-100", Sequence, "sequences of releases"),
     ("DATA_SEQUENCES", "1-60", DataSequence, "sequences with writes"),
     ("MOVE_SEQUENCES", "1-30", MoveSequence, "sequences with moves"),
+    ("LATE_SEQUENCES", "1-40", LateSequence, "sequences with a late volume"),
+    ("KILLED_COPIES", f"1-{KilledCopy.SEEDS}", KilledCopy, "killed copies into a late volume"),
 )
 
 

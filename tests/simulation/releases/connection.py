@@ -8,7 +8,7 @@ from functools import partial
 
 from docker.errors import APIError
 
-from rosterd_ctl.commands.data_risks import RETENTION_IN_IMAGE
+from rosterd_ctl.checks.on_hosts import RETENTION_IN_IMAGE
 from rosterd_ctl.commands.down.sites import CLAIMS
 from rosterd_ctl.remote.engine import Engine
 from rosterd_ctl.remote.hosts import AGENT

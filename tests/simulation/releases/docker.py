@@ -22,7 +22,7 @@ from requests import Response
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.remote.engine import files_in
 from rosterd_ctl.remote.running import ONE_OFF, PROJECT, SERVICE
-from tests.simulation.releases.container_files import changes_response, status_response
+from tests.simulation.releases.container_files import archive_response, changes_response, status_response
 from tests.simulation.releases.helpers import run_helper
 
 LIFE_S = 2.0
@@ -146,6 +146,30 @@ class Docker:
 
     def has(self, source):
         return self.path_of(source).exists() if source.startswith("/") else source in self._volumes
+
+    def path_in(self, container, path):
+        """Return where a path of a container really lies: in a mount, or in a folder that ends with the container."""
+        for target in sorted(container.mounts, key=len, reverse=True):
+            if Path(path).is_relative_to(target):
+                return self.path_of(container.mounts[target][0]) / Path(path).relative_to(target)
+        return self.root / "layers" / container.id / path.lstrip("/")
+
+    def append(self, container, path, text):
+        """Write to a file, as the container's program does."""
+        file = self.path_in(container, path)
+        file.parent.mkdir(parents=True, exist_ok=True)
+        with file.open("a") as opened:
+            opened.write(text)
+        if not any(map(Path(path).is_relative_to, container.mounts)):
+            container.files[path] = self._scheduler.now
+
+    def pack(self, reference, path):
+        """Return what `docker cp` gives for a path that `append` has written; empty if it is missing."""
+        source, archive = self.path_in(self._find(reference), path), io.BytesIO()
+        if source.exists():
+            with tarfile.open(fileobj=archive, mode="w") as tar:
+                tar.add(source, Path(path).name)
+        return archive.getvalue()
 
     def resolve(self, asking, name):
         """Return the containers to which Docker's DNS leads a name."""
@@ -354,10 +378,13 @@ class Docker:
         stamp = f"{datetime.fromtimestamp(container.started_at, UTC):%Y-%m-%dT%H:%M:%S.%f}000Z " if timestamps else ""
         return f"{stamp}this is {container.version}\n".encode()
 
-    def get(self, url, **_options):
-        """Only for a container's changes, and for its log."""
+    def get(self, url, params=None, **_options):
+        """Only for a container's changes, its files, and its log."""
+        container = self._find(url.split("/")[-2])
         if url.endswith("/changes"):
-            return changes_response(self._find(url.split("/")[-2]).files)
+            return changes_response(container.files, container.image.get("Files", ()))
+        if url.endswith("/archive"):
+            return archive_response(self.pack(container.id, params["path"]))
         return self.get_log(url)
 
     def get_log(self, url):

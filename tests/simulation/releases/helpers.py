@@ -8,6 +8,7 @@ import subprocess
 
 from rosterd_ctl.remote.running import ROOT
 from rosterd_ctl.remote.sockets import READ_TABLES
+from rosterd_ctl.transfer.late_copy import FETCH
 from rosterd_node.lock import copier
 
 NO_LISTENER = "sl local_address rem_address st\n"
@@ -33,11 +34,15 @@ def run_copy_script(docker, command, archive):
 
     For that time, its folder is moved to where the container would have it.
     """
-    (mount,) = (word.removeprefix("--volume=") for word in command if word.startswith("--volume="))
+    mount, *_socket = (word.removeprefix("--volume=") for word in command if word.startswith("--volume="))
     source, target, *_ = mount.split(":")
     assert target == "/store/data", "the copy of a single file is not simulated"
     folder, store = docker.path_of(source), docker.root / "store"
     script, *arguments = command[command.index("-c") + 1 :]
+    if FETCH in script:
+        _, container, _, path, *_ = arguments
+        script, archive = script.replace(FETCH, "cat"), docker.pack(container, path)
+    arguments = [argument.replace("/store", str(store)) for argument in arguments]
     script = re.sub(r"/store\b|/tmp\b", str(store), script).replace("sync -f", "true")
     store.mkdir(exist_ok=True)
     if not folder.exists():

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Callable
 from copy import deepcopy
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import count
 from types import SimpleNamespace
@@ -71,6 +72,14 @@ class Command(Process):
     @property
     def last_line(self):
         return self.output.rstrip().rpartition("\n")[2]
+
+    @property
+    def ids(self):
+        """Those of the findings that it has printed."""
+        return set(re.findall(r"(?m) \[([a-z-]+)\]$", self.output))
+
+    def lines_of(self, check):
+        return list(dict.fromkeys(line for line in self.output.splitlines() if line.endswith(f" [{check}]")))
 
     def write(self, text):
         if not self.is_dead:
@@ -181,7 +190,7 @@ class World:
         self.versions[fingerprint_of(self.images[image])] = version
         return version
 
-    def deploy(
+    def deploy(  # noqa: PLR0913  all are keywords
         self,
         *named,
         accidents=(),
@@ -190,10 +199,11 @@ class World:
         skips_migrations=False,
         allows_new_data=False,
         copies_data=False,
+        built=(),
         **options,
     ):
         def release(session):
-            with session.reading_ahead():
+            with session.reading_ahead(built):
                 in_build()
             project, archives = self._read_checkout()
             session.artifacts.built = {fingerprint_of(image): image["Id"] for image in self.images.values()}
@@ -209,9 +219,9 @@ class World:
         judging = Judging(given_wait_s=20, watch_s=3, is_rollback=True)
         return self.run(needs.ROLLBACK, action, accidents, judging, **options)
 
-    def restart(self, *named, accidents=(), with_dependents=True):
+    def restart(self, *named, accidents=(), with_dependents=True, **options):
         action = partial(restart.restart, named=named, with_dependents=with_dependents)
-        return self.run(needs.RESTART, action, accidents, Judging(given_wait_s=20, watch_s=3))
+        return self.run(needs.RESTART, action, accidents, Judging(given_wait_s=20, watch_s=3), **options)
 
     def down(self, *, volumes=False, accidents=()):
         action = partial(down.take_down, deletes_data=volumes)
@@ -312,6 +322,8 @@ class World:
 
         selection = selection or Selection()
         targets = Targets(selection.name or self.source.name, selection.hosts or self.hosts, others=self.other_hosts)
+        accepted = {name: service.get("x-rosterd", {}).get("accept", ()) for name, service in self.services.items()}
+        targets = replace(targets, accepted=accepted)
         checkout = SimpleNamespace(person=lambda: "ann", has_project=True)
         external = self.source.external if needs.reads_external else External()
         chosen = ChosenProject(selection, checkout, targets, external=external)

@@ -1,13 +1,11 @@
 """A colleague's older image or checkout does not replace a newer one unnoticed."""
 
-import io
 import subprocess
 from dataclasses import replace
 
 import pytest
 
-from rosterd_ctl.console import confirm
-from rosterd_ctl.errors import Refused
+from rosterd_ctl.planning.image_changes import format_changes
 from rosterd_ctl.project.checkout import Checkout, Selection
 from rosterd_ctl.remote.images import date_of, is_for
 from tests.unit.ctl.world import World
@@ -37,8 +35,9 @@ def world(tmp_path):
 def test_every_other_image_is_shown_and_an_older_copy_is_a_question(world, image, asks):
     world.images["postgres"] = replace(world.images["postgres"], fingerprint="other", **image)
     plan = world.plan("db")
-    assert ["@pg" in line and "other" in line for line in plan.images] == [True]
-    assert [MAY in question and JUNE in question for question in plan.questions] == [True] * asks
+    assert ["@pg" in line and "other" in line for line in format_changes(plan.image_changes)] == [True]
+    assert plan.questions == ["older-image"] * asks
+    assert [word in plan.text_of("older-image") for word in (MAY, JUNE, "pull")] == [asks, asks, False]
 
 
 def test_older_copy_than_that_of_plain_compose_is_a_question(tmp_path):
@@ -46,13 +45,13 @@ def test_older_copy_than_that_of_plain_compose_is_a_question(tmp_path):
     world.run("web1", "worker", image_id="id")
     world.change("web1", fingerprints={"id": "newer"}, image_dates={"newer": JUNE})
     world.images["app"] = replace(world.images["app"], date=MAY)
-    assert any(JUNE in question for question in world.plan().questions)
+    assert JUNE in world.plan().text_of("older-image")
 
 
 def test_rollback_shows_its_older_image_and_does_not_ask(world):
     world.images["app"] = replace(world.images["app"], fingerprint="other", date=MAY)
     plan = world.plan(is_rollback=True)
-    assert len(plan.images) == 1
+    assert len(list(format_changes(plan.image_changes))) == 1
     assert not plan.questions
 
 
@@ -88,14 +87,3 @@ def test_checkout_knows_which_commits_it_lacks(tmp_path, monkeypatch):
     git(f"clone --depth=1 {tmp_path.as_uri()} shallow")
     monkeypatch.chdir("shallow")
     assert not Checkout(Selection()).lacks(first)
-
-
-def test_doubt_stops_only_a_person_at_a_terminal(monkeypatch, capsys):
-    keyboard = io.StringIO("n\n")
-    monkeypatch.setattr("sys.stdin", keyboard)
-    confirm([], yes=False, doubts=["behind"])
-    assert "behind" in capsys.readouterr().err
-    keyboard.isatty = lambda: True
-    confirm([], yes=True, doubts=["behind"])
-    with pytest.raises(Refused):
-        confirm([], yes=False, doubts=["behind"])

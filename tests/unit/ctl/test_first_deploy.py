@@ -17,8 +17,8 @@ def world(tmp_path):
     return World(tmp_path)
 
 
-def is_noted(world, *words):
-    return any(all(word in note for word in words) for note in world.plan().notes)
+def is_noted(world, check, *words):
+    return any(all(word in note.sentence for word in words) for note in world.plan().found(check))
 
 
 def names_on_second_host(world):
@@ -36,7 +36,7 @@ def test_owner_of_a_new_folder_is_resolved_as_by_docker(user, ids):
 @pytest.mark.parametrize("further", [{}, {"rosterd.enable": "true"}])
 def test_inherited_route_is_refused(world, further):
     labels = world.services["worker"]["labels"] = world.services["web"]["labels"] | further
-    with pytest.raises(Refused, match=r"worker: .*shop.example.org.*labels: \[\]"):
+    with pytest.raises(Refused, match=r"worker: .*shop.example.org.*taken-route"):
         world.plan()
     labels["rosterd.enable"] = "false"
     assert world.steps()[-1] == "worker web1"
@@ -46,7 +46,7 @@ def test_shared_route_that_runs_already_is_only_noted(world):
     labels = world.services["worker"]["labels"] = world.services["web"]["labels"]
     for name in ("web", "worker"):
         world.run("web1", name, labels=labels)
-    assert is_noted(world, "labels: []")
+    assert is_noted(world, "doubtful-label")
 
 
 @pytest.mark.parametrize(
@@ -76,7 +76,7 @@ def test_running_service_is_no_init_job(world):
 @pytest.mark.parametrize("is_down", [False, True])
 def test_optional_variable_may_be_unset_until_it_has_had_a_value(world, is_down):
     variables = world.services["worker"]["environment"] = {"OPTIONAL": None}
-    assert is_noted(world, "OPTIONAL")
+    assert is_noted(world, "unset-variables", "OPTIONAL")
     world.deploy()
     variables["OPTIONAL"] = "value"
     world.deploy()
@@ -91,21 +91,21 @@ def test_optional_variable_may_be_unset_until_it_has_had_a_value(world, is_down)
 
 
 def test_database_that_only_the_source_names_is_reached_once_it_is_published(world):
-    assert is_noted(world, "web2", "10.8.0.1:5432:5432")
+    assert is_noted(world, "unreachable-peer", "web2", "10.8.0.1:5432:5432")
     world.deploy()
     world.services["db"]["ports"] = [port(5432, "10.8.0.1")]
-    assert is_noted(world, "web2", "deploy db")
+    assert is_noted(world, "unreachable-peer", "web2", "deploy db")
     world.deploy("db")
     assert "web web1 web2" in world.steps()
     assert names_on_second_host(world) == ["db:10.8.0.1"]
-    assert not is_noted(world, "web2")
+    assert not is_noted(world, "unreachable-peer", "web2")
 
 
 @pytest.mark.parametrize("published", [port(5432, "127.0.0.1"), port(5432) | {"published": "5433"}])
 def test_name_never_leads_to_a_port_that_may_be_of_another_database(world, published):
     world.services["db"]["ports"] = [published]
     assert names_on_second_host(world) == []
-    assert is_noted(world, "web2", "db")
+    assert is_noted(world, "unreachable-peer", "web2", "db")
 
 
 def test_own_entry_for_a_name_stays(world):
@@ -121,30 +121,30 @@ def test_container_of_the_last_version_gets_further_names_only_at_its_next_chang
     world.services["db"]["ports"] = [port(5432)]
     world.deploy("db")
     assert world.plan().is_empty
-    assert is_noted(world, "web2", "db")
+    assert is_noted(world, "old-container", "web2", "db")
 
 
 def test_internal_network_publishes_nothing(world):
     world.services["db"] |= {"ports": [port(5432)], "networks": {"back": None}}
     world.services["web"]["networks"] = {"back": None, "front": None}
     networks = {"back": {"name": "back", "internal": True}, "front": {"name": "front"}}
-    notes = world.plan(project=replace(world.project(), networks=networks)).notes
-    assert any("db" in note and "internal" in note for note in notes)
+    plan = world.plan(project=replace(world.project(), networks=networks))
+    assert "add db to a network that is not `internal`" in plan.text_of("unreachable-peer")
 
 
 def test_missing_restart_policy_is_noted(world):
     world.services["db"]["restart"] = world.services["worker"]["restart"] = "always"
-    assert is_noted(world, "web", "restart:")
+    assert is_noted(world, "no-restart-policy", "web")
     world.services["web"]["deploy"] = {"restart_policy": {"condition": "any"}}
-    assert not is_noted(world, "restart:")
+    assert not is_noted(world, "no-restart-policy")
 
 
 def test_site_with_data_is_told_of_its_unused_host_and_of_snapshots(world):
     world.services = {"web": world.services["web"] | {"depends_on": {}}}
-    assert not is_noted(world, "snapshot")
+    assert not is_noted(world, "no-data-undo")
     world.services["web"]["volumes"] = [volume("media", "/media")]
-    assert is_noted(world, "web2", "/media")
-    assert is_noted(world, "snapshot")
+    assert is_noted(world, "unused-host", "web2", "/media")
+    assert is_noted(world, "no-data-undo")
 
 
 def test_app_that_counts_as_data_starts_after_its_database_without_depends_on(world):

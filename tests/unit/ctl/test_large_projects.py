@@ -7,10 +7,11 @@ import pytest
 
 from rosterd_ctl.apply.dependent_sites import possible_sites
 from rosterd_ctl.commands.down.plan import waves
-from rosterd_ctl.planning.plan import Request, make_plan
-from rosterd_ctl.planning.restart import RestartPlanner, restart_request
+from rosterd_ctl.planning.plan import Request
+from rosterd_ctl.planning.restart import restart_request
 from rosterd_ctl.planning.source_index import SourceIndex
 from rosterd_ctl.remote.running import HostState
+from tests.support.plans import CheckedPlan
 from tools.bench.planned_project import PlannedProject, shop
 
 
@@ -62,8 +63,8 @@ def decisions(project):
     yield lambda: project.apply(project.plan())
     hosts, history = project.hosts, project.history
     first = history.releases[0].project
-    yield lambda: make_plan(Request(first, [host.url for host in hosts], is_rollback=True), hosts, history)
-    yield lambda: RestartPlanner(restart_request((), hosts, history, with_dependents=True), hosts, history).plan()
+    yield lambda: CheckedPlan(Request(first, [host.url for host in hosts], is_rollback=True), hosts, history)
+    yield lambda: CheckedPlan(restart_request((), hosts, history, with_dependents=True), hosts, history)
     yield lambda: possible_sites(first, list(first.services.values())[-1])
     yield lambda: stop_order(project)
 
@@ -101,11 +102,11 @@ def test_cycle_between_two_versions_of_a_file_stops_neither_a_restart_nor_down()
     project.services["one"]["depends_on"] = {}
     project.services["two"]["depends_on"] = {"one": started}
     project.build += 1
-    project.apply(make_plan(Request(project.project(), ["host1"], ["two"]), project.hosts, project.history))
+    project.apply(CheckedPlan(Request(project.project(), ["host1"], ["two"]), project.hosts, project.history))
     hosts, history = project.hosts, project.history
     assert [list(history.services[name].needs) for name in ("one", "two")] == [["two"], ["one"]]
 
-    restart = RestartPlanner(restart_request((), hosts, history, with_dependents=True), hosts, history).plan()
+    restart = CheckedPlan(restart_request((), hosts, history, with_dependents=True), hosts, history)
     assert {service.name for service in restart.created} == {"one", "two", "last"}
     assert stop_order(project)[0] == "last"
 

@@ -5,8 +5,8 @@ import pytest
 from rosterd.releases import switch
 from rosterd.releases.deploy.paths import MAX_PATH
 from rosterd.services import permits
+from rosterd_ctl.checks import limits
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.planning import limits
 from tests.unit.ctl.world import World
 
 

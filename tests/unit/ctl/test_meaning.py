@@ -68,7 +68,7 @@ def test_required_source_waits_only_with_an_old_container(world, is_of_old_clien
         alter(world, "worker")
     world.services["worker"]["volumes"][0]["bind"] = {"create_host_path": False}
     assert world.plan().is_empty == is_of_old_client
-    assert any("next change" in note for note in world.plan().notes) == is_of_old_client
+    assert ("old-container" in world.plan().notes) == is_of_old_client
     assert next_worker(world)["volumes"][0]["bind"] == {"create_host_path": False}
 
 
@@ -79,7 +79,7 @@ def test_volume_that_hides_a_borrowed_one_goes_at_the_next_change(world):
     alter(world, "worker", mounts={"/pg": Mount(Storage.VOLUME, "empty", "/pg")})
     world.change("web1", volumes={"empty": {}})
     assert world.plan("worker").is_empty
-    assert any("volumes_from" in note for note in world.plan().notes)
+    assert "volumes_from" in world.plan().text_of("old-container")
     assert [volume["target"] for volume in next_worker(world)["volumes"]] == ["/own"]
 
 
@@ -88,8 +88,8 @@ def test_running_service_keeps_the_clients_proxy_until_the_file_decides(world):
     alter(world, "worker", environment=PROXY)
     plan = world.plan()
     assert plan.is_empty
-    assert "HTTP_PROXY" in str(plan.notes)
-    assert "secret" not in str(plan.notes)
+    assert "HTTP_PROXY" in plan.text_of("client-proxy")
+    assert "secret" not in plan.text_of("client-proxy")
     assert next_worker(world)["environment"] == PROXY
     world.services["worker"]["environment"] = {"HTTP_PROXY": ""}
     assert next_worker(world)["environment"] == {"HTTP_PROXY": ""}

@@ -8,10 +8,11 @@ import pytest
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning.moves import copies_of, hosts_after, ledger_after, plan_moves
-from rosterd_ctl.planning.plan import Planner, Request, make_plan
+from rosterd_ctl.planning.plan import Planner, Request
 from rosterd_ctl.project.model import Mount, Storage
 from rosterd_ctl.remote.running import Container
 from rosterd_ctl.state.ledger import Data, Ledger
+from tests.support.plans import CheckedPlan
 from tests.unit.ctl.world import World, port, volume
 
 ANONYMOUS = "a" * 64
@@ -38,7 +39,7 @@ def moves_in(world):
 
 def plan_with_moves(world):
     request = Request(world.project(), world.urls, moves=moves_in(world))
-    return make_plan(request, hosts_after(request.moves, list(world.hosts.values()), request.project), world.history)
+    return CheckedPlan(request, hosts_after(request.moves, list(world.hosts.values()), request.project), world.history)
 
 
 def test_service_starts_on_its_copies_without_a_question(world):
@@ -63,14 +64,14 @@ def test_deleted_old_copy_on_the_new_host_is_no_obstacle(world):
 
 def test_data_without_a_mount_is_asked_about(world):
     world.services["db"]["volumes"] = [volume("media", "/elsewhere")]
-    (question,) = plan_with_moves(world).questions
+    (question,) = map(str, plan_with_moves(world).found("abandoned-data"))
     assert "shop_db" in question
 
 
 def test_leaving_data_is_asked_about_also_if_the_service_is_not_started(world):
     world.services["other"] = {"image": "app"}
     for named in ((), ("other",)):
-        (question,) = world.plan(*named).questions
+        (question,) = map(str, world.plan(*named).found("abandoned-data"))
         assert "--copy-data" in question
 
 

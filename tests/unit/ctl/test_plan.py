@@ -93,7 +93,7 @@ def test_unchanged_container_of_plain_compose_keeps_running(world):
 
 def test_service_that_left_the_file_needs_a_question_unless_its_profile_is_off(running):
     del running.services["worker"]
-    assert (running.plan().removed, len(running.plan().questions)) == (["worker"], 1)
+    assert (running.plan().removed, running.plan().questions) == (["worker"], ["removed-service"])
     assert running.plan(inactive={"worker"}).is_empty
 
 
@@ -105,7 +105,8 @@ def test_changed_variable_is_asked_about_by_its_name_alone(world, after, is_down
     if is_down:
         world.remove("web1", "worker")
     world.services["worker"]["environment"] = after
-    (question,) = world.plan().questions
+    assert world.plan().questions == ["variables"]
+    question = world.plan().text_of("variables")
     assert "KEY" in question
     assert "-value" not in question
 
@@ -127,7 +128,7 @@ def test_release_that_may_open_a_site_is_asked_about(world, before, after, is_as
     world.services["web"]["labels"] = labels | before
     world.deploy()
     world.services["web"]["labels"] = labels | after
-    assert bool(world.plan().questions) is is_asked
+    assert set(world.plan().questions) == ({"lost-protection"} if is_asked else set())
 
 
 def test_changed_secret_is_asked_about(world):
@@ -136,7 +137,7 @@ def test_changed_secret_is_asked_about(world):
     world.rebuild()
     assert not world.plan().questions
     world.secrets["key"] = {"content": "two"}
-    assert "/run/secrets/key" in world.plan().questions[0]
+    assert "/run/secrets/key" in world.plan().text_of("secrets")
 
 
 @pytest.mark.parametrize(
@@ -276,7 +277,7 @@ def test_port_with_another_number_outside_could_lead_to_another_database(world):
         world.plan()
 
 
-@pytest.mark.parametrize(("source", "remedy"), [("shop_db", "stop"), ("elsewhere", "keep the name")])
+@pytest.mark.parametrize(("source", "remedy"), [("shop_db", "stop"), ("elsewhere", "Keep the name")])
 def test_renamed_database_neither_runs_twice_nor_begins_empty(world, source, remedy):
     world.run("web1", "postgres", Mount(Storage.VOLUME, source, "/pg"))
     with pytest.raises(Refused, match=remedy):
@@ -292,7 +293,7 @@ def test_renamed_site_is_refused_while_the_old_one_has_its_name(running):
 def test_data_of_another_project_is_asked_about(world):
     mounts = {"/pg": Mount(Storage.VOLUME, "shop_db", "/pg")}
     world.change("web1", neighbours=(Container("", "production-db-1", {}, mounts=mounts),))
-    assert "production-db-1" in world.plan().questions[0]
+    assert "production-db-1" in world.plan().text_of("foreign-data")
 
 
 def test_app_with_uploads_behind_a_proxy_follows_its_migration(world):
@@ -310,7 +311,7 @@ def test_worker_of_another_profile_and_a_dropped_host_are_named(running):
     running.urls.remove("web2")
     plan = running.plan(inactive={"worker"})
     assert plan.behind == ["worker"]
-    assert "web2" in plan.questions[0]
+    assert "web2" in plan.text_of(plan.questions[0])
 
 
 def test_only_a_job_that_ended_during_its_release_is_not_missed(running):

@@ -5,12 +5,12 @@ from contextlib import closing
 import pytest
 
 from rosterd_ctl import log
-from rosterd_ctl.planning.printed_notes import abridged
+from rosterd_ctl.checks.report import abridged
 from tests.simulation.releases.world import UPLOADS, World
 
 TABLE = "SERVICE"
-NO_RESTART = "without a restart policy"
-HIDDEN = "hides changed files"
+NO_RESTART = "[no-restart-policy]"
+HIDDEN = "[hidden-files]"
 
 
 @pytest.fixture
@@ -74,7 +74,7 @@ def test_questions_and_warnings_come_first_and_warnings_last(world, is_dry_run):
     assert numbers_of("attention: web, worker: ", lines) == [0]
     first, last = numbers_of(HIDDEN, lines)
     assert first < table
-    assert last >= len(lines) - 3
+    assert last >= len(lines) - 4
 
 
 @pytest.mark.parametrize(

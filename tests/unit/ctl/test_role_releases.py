@@ -122,7 +122,7 @@ def test_rollback_names_the_job_that_it_runs_again_unless_that_has_become_a_migr
     began_at = world.scheduler.now
     output = succeed(world.roll_back())
     has_run = any(each.service == "flyway" and each.started_at >= began_at for each in world.web1.docker.all())
-    assert (has_run, "jobs again: flyway" in output) == (not is_migration, not is_migration)
+    assert (has_run, "[repeated-job]" in output) == (not is_migration, not is_migration)
     assert world.served() == {"app1"}
 
 

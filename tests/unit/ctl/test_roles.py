@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from rosterd_ctl.checks.unapplied import misplaced_keys
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning.rollback import rollback_target
-from rosterd_ctl.project.extension import misplaced_keys
 from rosterd_ctl.project.model import Image, Kind
 from tests.unit.ctl.world import World, bind, volume
 
@@ -113,7 +113,7 @@ def test_what_was_data_is_released_once_it_is_named_and_never_gets_an_image_from
         world.rebuild("backend")
     plan = world.plan()
     assert "backend" not in stepped(plan)
-    assert any("deploy backend" in text for text in (plan.questions if is_changed else plan.warnings))
+    assert "deploy backend" in plan.text_of("half-release" if is_changed else "unlisted-data")
     world.deploy()
     assert kinds(world)["backend"] is Kind.DATA
 
@@ -126,7 +126,7 @@ def test_what_was_data_is_released_once_it_is_named_and_never_gets_an_image_from
     assert stepped(rollback(world)) == ["backend"]
     before_the_list = rollback(world, 1)
     assert ("backend" in stepped(before_the_list)) is not is_changed, "only an image that has run since may return"
-    assert any(warning.startswith("backend") for warning in before_the_list.warnings) is is_changed
+    assert before_the_list.services_with("kept-image") == ["backend"] * is_changed
 
 
 @pytest.mark.usefixtures("store")
@@ -214,15 +214,15 @@ def test_new_protection_of_data_is_never_left_unapplied(world, store, before, af
 
 def test_first_plan_lists_each_service_in_doubt_and_has_no_finished_line(world):
     world.services["minio"] = {"image": "minio", "volumes": [volume("", "/data")], "labels": ROUTE}
-    (note,) = (note for note in world.plan().notes if "are a guess" in note)
+    (note,) = (note.text for note in world.plan().found("guessed-kind") if not note.service)
     assert "`db`, and decide on backend (now data), minio (now site)." in note
     assert "[" not in note
     del world.services["backend"], world.services["minio"]
-    assert not any("are a guess" in note for note in world.plan().notes)
+    assert "guessed-kind" not in world.plan().notes
 
 
 @pytest.mark.parametrize("has_route", [True, False])
-def test_rollback_warns_of_an_older_pulled_image_on_its_own_volume_despite_a_list(world, store, has_route):
+def test_rollback_with_a_list_only_notes_an_older_pulled_image_on_its_own_volume(world, store, has_route):
     world.data = ["db"]
     store["labels"] = ROUTE if has_route else {}
     world.deploy()
@@ -230,8 +230,8 @@ def test_rollback_warns_of_an_older_pulled_image_on_its_own_volume_despite_a_lis
     world.deploy()
     world.rebuild()
     world.deploy()
-    assert not rollback(world).warnings
-    assert [warning.split()[0] for warning in rollback(world, 1).warnings] == ["minio:"]
+    assert not rollback(world).found("newer-files")
+    assert (rollback(world, 1).warnings, rollback(world, 1).services_with("newer-files")) == ([], ["minio"])
 
 
 @pytest.mark.parametrize("reason", ["built", "kind", "cache", "volume of its app"])
@@ -249,6 +249,7 @@ def test_rollback_has_no_warning_where_the_older_image_is_meant(world, store, re
     world.rebuild("minio")
     world.deploy()
     assert (stepped(rollback(world)), rollback(world).warnings) == (["minio"], [])
+    assert "newer-files" not in rollback(world).notes
 
 
 def test_half_a_release_is_the_first_question_unless_services_are_named(world):
@@ -258,8 +259,8 @@ def test_half_a_release_is_the_first_question_unless_services_are_named(world):
     rebuild_all(world)
     world.services["web"]["environment"] = {"NEW": "1"}
     plan = world.plan()
-    assert "deploy backend`" in plan.questions[0]
-    assert plan.half_release == plan.questions[:1]
+    assert "deploy backend`" in plan.text_of("half-release")
+    assert plan.questions[0] == "half-release"
     assert not world.plan("worker").questions
 
 
@@ -271,7 +272,7 @@ def test_half_a_release_stops_no_script_of_an_older_history(world):
     world.deploy()
     rebuild_all(world)
     assert not world.plan().questions
-    assert "deploy backend`" in world.plan().doubts[0]
+    assert world.plan().terminal_questions == ["unreleased-app"]
 
 
 def test_changed_store_is_no_half_release(world):
@@ -281,7 +282,8 @@ def test_changed_store_is_no_half_release(world):
     rebuild_all(world)
     plan = world.plan()
     assert (plan.behind, plan.questions) == (["backend", "db"], [])
-    assert ["deploy backend`" in warning for warning in plan.warnings] == [True]
+    assert plan.warnings == ["guessed-data"]
+    assert "deploy backend`" in plan.text_of("guessed-data")
 
 
 @pytest.mark.usefixtures("store")
@@ -289,9 +291,9 @@ def test_site_that_may_be_a_store_gets_another_image_only_with_a_warning(world):
     world.services["web"]["depends_on"]["minio"] = STARTED
     world.deploy()
     world.rebuild("minio")
-    assert world.plan().warnings[0].startswith("minio")
+    assert world.plan().services_with("possible-store") == ["minio"]
     world.deploy()
-    assert rollback(world).warnings[0].startswith("minio")
+    assert rollback(world).services_with("possible-store") == ["minio"]
 
 
 # --- fronts, apps and jobs -----------------------------------------------------------------------------------------
@@ -324,17 +326,17 @@ def test_running_app_behind_a_front_is_replaced_after_it_and_the_key_is_suggeste
     front.rebuild()
     front.rebuild("caddy")
     assert stepped(front.plan()) == ["caddy", "api"]
-    assert any(note.startswith("api") and "kind: app" in note for note in front.plan().notes)
+    assert "api" in front.plan().services_with("unheld-requests")
 
 
 def test_scheduler_that_inherits_the_kind_of_the_app_is_a_question(front):
     front.urls = ["web1", "web2"]
     front.services["api"] = {"image": "app", "x-rosterd": {"kind": "app"}}
     front.services["clock"] = front.services["api"] | {"command": ["tick"]}
-    assert [question.split()[0] for question in front.plan().questions] == ["clock"]
+    assert front.plan().services_with("inherited-kind") == ["clock"]
     front.deploy()
     front.rebuild()
-    assert [warning.split()[0] for warning in front.plan().warnings] == ["clock"]
+    assert front.plan().services_with("app-on-each-host") == ["clock"]
     assert not front.plan().questions
     front.services["clock"]["x-rosterd"] = {"kind": "worker"}
     assert "clock web1" in front.steps()
@@ -344,8 +346,8 @@ def test_front_that_cannot_reach_its_app_is_a_warning_in_each_plan(front):
     front.urls = ["web1", "web2"]
     del front.services["db"], front.services["api"]["depends_on"]
     (warning,) = front.plan().warnings
-    assert warning.startswith("caddy: on web2 it cannot reach api")
-    assert warning not in front.plan().notes
+    assert front.plan().text_of("unreachable-app").startswith("caddy: on web2 it cannot reach api")
+    assert "unreachable-peer" not in front.plan().notes
     front.deploy()
     assert (front.plan().is_empty, front.plan().warnings) == (True, [warning])
     front.services["api"]["x-rosterd"] = {"kind": "app"}
@@ -362,5 +364,5 @@ def test_mounted_code_is_refused_in_the_name_of_the_service_that_mounts_it(world
 def test_keys_below_deploy_get_a_warning_with_their_place():
     deploy = {"labels": {"rosterd.allow": "10.0.0.1", "team": "a"}, "x-rosterd": {"kind": "app"}}
     services = {"web": {"deploy": deploy}, "db": {"deploy": {"labels": {"team": "a"}}}, "worker": {}}
-    places = [warning.split()[-1] for warning in misplaced_keys({"services": services})]
+    places = [warning.remedy.split()[-1] for warning in misplaced_keys({"services": services})]
     assert places == ["services.web.labels", "services.web.x-rosterd"]

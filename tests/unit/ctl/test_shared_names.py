@@ -4,13 +4,14 @@ from dataclasses import replace
 
 import pytest
 
+from rosterd_ctl.checks.shared_names import present_warnings
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.planning.restart import RestartPlanner, restart_request
-from rosterd_ctl.planning.shared_names import present_warnings
+from rosterd_ctl.planning.restart import restart_request
 from rosterd_ctl.project.host_names import mentioned_hosts
 from rosterd_ctl.remote.running import PROJECT, SERVICE, Container
 from rosterd_ctl.state.endpoints import Neighbours
 from rosterd_ctl.state.history import History, Outcome, Release
+from tests.support.plans import CheckedPlan
 from tests.unit.ctl.world import World
 
 NETWORKS = {"default": {"name": "shop_default"}, "shared": {"name": "shared"}}
@@ -77,7 +78,7 @@ def test_two_sites_may_share_the_network_of_a_proxy(shop):
     shop.join("web")
     plan = shop.beside(blog("web", networks=("shared", "blog")), blog("db", networks=["blog"]))
     assert not plan.warnings
-    assert [note for note in plan.notes if "the name web also leads to blog" in note]
+    assert "the name web also leads to blog" in plan.text_of("unused-shared-name")
 
 
 def test_a_site_must_not_find_the_database_of_a_stranger_on_its_second_network(shop):
@@ -142,7 +143,7 @@ def test_a_restart_warns(shop):
     hosts = list(shop.hosts.values())
     request = restart_request((), hosts, shop.history, with_dependents=True)
     request = replace(request, neighbours={"web1": Neighbours([blog("db")])})
-    assert RestartPlanner(request, hosts, shop.history).plan().warnings
+    assert CheckedPlan(request, hosts, shop.history).warnings
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from functools import partial
 
 import pytest
 
+from rosterd_ctl.checks.on_hosts import RETENTION_IN_IMAGE
 from rosterd_ctl.commands import needs, restore_snapshot, snapshots
-from rosterd_ctl.commands.data_risks import RETENTION_IN_IMAGE
 from rosterd_ctl.remote.running import ONE_OFF, lock_name, project_folder
 from rosterd_ctl.state.drift import drift
 from rosterd_node.lock import copier, warden

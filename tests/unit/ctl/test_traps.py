@@ -1,20 +1,17 @@
 """Open ports, and files outside the volumes. `tests/e2e/test_storage.py` has what needs a real engine."""
 
-import re
 from contextlib import closing
 
 import pytest
 from requests import ReadTimeout
 
-from rosterd_ctl.commands.lost_files import LIMIT_S, START_S
-from rosterd_ctl.planning.stored_files import new_storage
-from rosterd_ctl.project.model import Image, Mount, Service, Storage
-from rosterd_ctl.remote.running import Container
-from tests.simulation.releases.world import UPLOADS, World
+from rosterd_ctl.checks.kinds import Check
+from rosterd_ctl.checks.lost_files import LIMIT_S, MAX_FILES, START_S
+from tests.simulation.releases.world import UPLOADS, Accident, World
 from tests.unit.ctl.world import port
 
-OPEN = "open to everyone"
-LOST = "in no volume"
+OPEN = "[open-port]"
+LOST = "[lost-files]"
 
 
 @pytest.fixture
@@ -43,12 +40,13 @@ def test_each_plan_warns_of_a_port_without_an_address(world, address):
     for number, name in enumerate(("web", "db", "worker", "php"), 8000):
         world.services[name]["ports"] = [port(number, address)]
     for command in (world.deploy(), world.deploy(), world.restart()):
-        assert warned(command, OPEN) == (set() if address else {"web", "db", "php"})
+        assert warned(command, OPEN) == (set() if address else {"web", "db", "php", "worker"})
 
 
 def test_port_that_docker_chooses_is_open_too(world):
     world.services["web"]["ports"] = [{"target": 53, "protocol": "udp"}]
-    assert warned(world.deploy(is_dry_run=True), '"127.0.0.1::53/udp"') == {"web"}
+    assert warned(world.deploy(is_dry_run=True), OPEN) == {"web"}
+    assert '"127.0.0.1::53/udp"' in world.command.output
 
 
 def test_port_of_a_database_is_open_until_its_change_is_applied(world):
@@ -59,34 +57,6 @@ def test_port_of_a_database_is_open_until_its_change_is_applied(world):
     del world.services["db"]["ports"]
     assert warned(world.deploy(), OPEN) == {"db"}
     assert not warned(world.deploy("db"), OPEN)
-
-
-@pytest.mark.parametrize("volume", [UPLOADS, {"type": "volume", "target": "/uploads"}])
-def test_new_volume_over_stored_files_is_refused_until_down(world, volume):
-    world.deploy()
-    store(world, "/uploads/key", after_s=0)
-    before = world.web1.docker.running("web")
-    world.services["web"]["volumes"] = [volume]
-    for options in ({}, {"allows_new_data": True}, {"is_dry_run": True}):
-        assert world.deploy(**options).exit_code == 2
-    assert world.web1.docker.running("web") == before
-    world.down()
-    assert world.deploy().exit_code == 0
-
-
-def test_files_of_a_second_host_are_carried_to_the_host_of_the_volume(world):
-    world.hosts = ["web1", "web2"]
-    world.deploy()
-    (container,) = world.web2.docker.running("web")
-    container.files["/uploads/a.png"] = container.started_at
-    world.services["web"]["volumes"] = [UPLOADS]
-    steps = re.findall(r"docker --context (\w+ \w+)", world.deploy().output)
-    assert steps == ["web2 stop", "web2 cp", "web1 volume", "web1 run", "web2 rm"]
-
-
-def test_new_volume_of_an_image_is_not_refused():
-    service = Service("web", {}, Image("app", "2", volumes=("/uploads",)), (Mount(Storage.VOLUME, "", "/uploads"),))
-    assert not new_storage(service, Container("1", "web", {}))
 
 
 def test_rollback_to_a_volume_only_warns(world):
@@ -113,37 +83,101 @@ def test_folders_that_were_written_after_the_start_are_named(world):
     assert not warned(world.deploy(), LOST)
     world.services["web"]["volumes"] = [UPLOADS]
     for command in (world.deploy(is_dry_run=True), world.restart()):
-        assert warned(command, " in /blog, /templates, /uploads2 are") == {"web"}
+        assert warned(command, ": /blog, /templates, /uploads2 [lost-files]") == {"web"}
 
 
-def test_slow_engine_ends_the_search_but_not_the_refusal(world):
-    def slow_get(url, **options):
+def test_file_beside_the_code_is_named_and_not_its_folder(world):
+    world.images["app"]["Files"] = {"/app/manage.py": ""}
+    world.deploy()
+    store(world, "/app/db.sqlite3", "/app/media/a.png")
+    assert warned(world.restart(), ": /app/db.sqlite3, /app/media [lost-files]") == {"web"}
+
+
+def slow_down_diffs(world, duration_s):
+    """Return a list that gets an entry for each diff."""
+
+    def slow_get(url, timeout=3600, **options):
+        response = get(url, **options)
         if url.endswith("/changes"):
-            world.scheduler.sleep(LIMIT_S + 1)
-        return get(url, **options)
+            diffs.append(url)
+            world.scheduler.sleep(min(duration_s, timeout))
+            if duration_s > timeout:
+                raise ReadTimeout
+        return response
 
+    diffs, get, world.web1.docker.get = [], world.web1.docker.get, slow_get
+    return diffs
+
+
+def test_slow_diff_is_awaited_only_where_it_can_stop_the_command(world):
     world.deploy()
     store(world, "/uploads/a.png")
-    get, world.web1.docker.get = world.web1.docker.get, slow_get
+    slow_down_diffs(world, 3 * LIMIT_S)
+    world.build()
+    assert warned(world.deploy(is_dry_run=True), LOST) == {"web"}
+    assert world.deploy(yes=False, accepted=[Check.VARIABLES]).exit_code == 2
+    assert "lost-files" in world.command.ids
     world.services["web"]["volumes"] = [UPLOADS]
     assert world.deploy().exit_code == 2
-    restart = world.restart()
-    assert not warned(restart, LOST)
-    assert "diff shop-web-1" in restart.output
+    assert not warned(world.restart(), LOST)
+    assert "skipped-search" in world.command.ids
 
 
-def test_release_does_not_wait_for_changes_that_never_come(world):
-    def hanging_get(url, timeout=3600, **options):
-        if not url.endswith("/changes"):
-            return get(url, **options)
-        waits.append(timeout)
-        world.scheduler.sleep(timeout)
-        raise ReadTimeout
+@pytest.mark.parametrize(("build_s", "count"), [(6, 1), (300, 2)])
+def test_slow_diff_runs_beside_the_build(world, build_s, count):
+    world.deploy()
+    store(world, "/uploads/a.png")
+    diffs = slow_down_diffs(world, 7)
+    world.build()
+    command = world.deploy("web", built=["web"], in_build=lambda: world.scheduler.sleep(build_s))
+    assert (warned(command, LOST), len(diffs)) == ({"web"}, count)
+
+
+def test_file_that_is_stored_during_a_long_build_is_found(world):
+    def build():
+        world.scheduler.sleep(300)
+        store(world, "/uploads/a.png")
 
     world.deploy()
-    waits, get, world.web1.docker.get = [], world.web1.docker.get, hanging_get
-    assert world.restart().exit_code == 0
-    assert max(waits) <= LIMIT_S
+    world.build()
+    assert warned(world.deploy(built=["web"], in_build=build), LOST) == {"web"}
+
+
+@pytest.mark.parametrize("cause", ["the engine hangs", "too many folders"])
+def test_search_without_an_end_is_a_question_and_holds_up_no_other_release(world, cause):
+    world.deploy()
+    if cause == "the engine hangs":
+        slow_down_diffs(world, 3600)
+    else:
+        store(world, *(f"/{number}/a" for number in range(MAX_FILES + 1)), after_s=1)
+    world.build()
+    command = world.deploy(yes=False, accepted=[Check.VARIABLES])
+    assert (command.exit_code, "unchecked-files" in command.ids) == (2, True)
+    began_at, planned = world.scheduler.now, []
+    assert world.restart(accidents=[Accident("SERVICE", lambda: planned.append(world.scheduler.now))]).exit_code == 0
+    assert planned[0] - began_at <= LIMIT_S
+
+
+def test_changed_variable_of_a_database_is_not_said_to_be_applied(world):
+    world.services["db"]["environment"] = {"POSTGRES_PASSWORD": "old"}
+    assert not warned(world.deploy(), "[data-variables]")
+    world.services["db"]["environment"] = {"POSTGRES_PASSWORD": "hush"}
+    for command in (world.deploy(), world.deploy("db")):
+        assert warned(command, "[data-variables]") == {"db"}
+        assert "hush" not in command.output
+    assert not warned(world.deploy(), "[data-variables]")
+
+
+@pytest.mark.parametrize(
+    ("address", "exit_code", "ids"),
+    [("192.0.2.1", 2, {"foreign-address"}), ("198.51.100.1", 0, {"moved-address"}), ("127.0.0.1", 0, set())],
+)
+def test_dry_run_of_a_move_names_the_address_of_the_old_host(world, address, exit_code, ids):
+    world.services = {"db": world.services["db"] | {"ports": [port(5432, address)]}}
+    world.deploy()
+    world.services["db"]["x-rosterd"], world.other_hosts = {"hosts": ["web2"]}, ["web2"]
+    command = world.deploy(copies_data=True, is_dry_run=True)
+    assert (command.exit_code, command.ids & {"foreign-address", "moved-address"}) == (exit_code, ids)
 
 
 @pytest.mark.parametrize("is_down", [False, True])

@@ -88,7 +88,7 @@ def test_what_may_be_a_database_is_an_app_only_by_the_key(world, image, volumes)
     world.services["php"]["volumes"] = volumes
     plan = changed(world)
     assert plan.is_empty
-    assert any(note.startswith("php: ") and "`x-rosterd:" in note for note in plan.notes)
+    assert "php" in plan.services_with("guessed-kind")
     world.services["php"]["x-rosterd"] = {"kind": "app"}
     assert units(world.plan()) == ["front+php"]
     world.deploy()

@@ -6,13 +6,14 @@ from copy import deepcopy
 from dataclasses import replace
 from itertools import count
 
-from rosterd_ctl.planning.plan import Request, make_plan
+from rosterd_ctl.planning.plan import Request
 from rosterd_ctl.project.kinds import build_project
 from rosterd_ctl.project.model import COMPLETED, Image, Kind
 from rosterd_ctl.project.sources import Sources
 from rosterd_ctl.remote.running import SERVICE, Container, HostState
 from rosterd_ctl.state.history import History, Outcome, Release
 from rosterd_ctl.state.history_format import parse_history, text_of
+from tests.support.plans import CheckedPlan
 
 
 def bind(source, target, *, read_only=False):
@@ -59,7 +60,7 @@ class World:
 
     def plan(self, *named, project=None, **options):
         request = Request(project or self.project(), self.urls, named, **options)
-        return make_plan(request, list(self.hosts.values()), self.history)
+        return CheckedPlan(request, list(self.hosts.values()), self.history)
 
     def steps(self, *named, **options):
         return [" ".join((each.service.name, *each.replicas)) for each in self.plan(*named, **options).steps]

@@ -15,8 +15,10 @@ from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.planning.plan import Step
 from rosterd_ctl.project.model import Document
+from rosterd_ctl.remote.hosts import host_named
 from rosterd_ctl.state.ledger import Replica
 from rosterd_ctl.state.records import Records
+from rosterd_ctl.transfer.late_copy import copy_from_container
 from rosterd_ctl.waiting import wait_until
 
 REMIND_S: Final = 15.0
@@ -167,3 +169,13 @@ class Operation(ABC):
                 replicas.append(Replica.of(host.name, container))
                 records.ledger = records.ledger.with_tried_volumes(host.name, container, anonymous)
         records.add_replicas(replicas)
+
+    def _copy_stored_files(self) -> None:
+        """Fill the late volumes from the stopped containers. Each copy is recorded before it can take a write."""
+        context, records = self._trial.context, self._trial.records
+        for part in self.step.parts:
+            for copy in part.late_copies:
+                copy_from_container(host_named(context.hosts, copy.destination.host), context.project, copy)
+                records.require_locks()  # a warden that has lost this run has started the old container again
+                records.ledger = records.ledger.with_late_copy(copy.service, str(copy.destination))
+                records.save()

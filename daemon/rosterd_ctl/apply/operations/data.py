@@ -51,6 +51,7 @@ class Data(Operation):
         self.containers.create(self._trial.documents)
         self._record_new()
         self._handover.stop_old()
+        self._copy_stored_files()
         self.containers.start_new()
         self._commit_once_up()
 

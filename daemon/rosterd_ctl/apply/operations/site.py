@@ -167,8 +167,9 @@ class Site(Operation):
         return ""
 
     def stop_old(self) -> None:
-        """Stop the old version, and take its snapshot."""
+        """Stop the old version, copy its files, and take its snapshot."""
         self._handover.stop_old()
+        self._copy_stored_files()
         if self._snapshot:
             self._snapshot.take()
 

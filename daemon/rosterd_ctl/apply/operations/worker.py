@@ -44,6 +44,7 @@ class Worker(Operation):
         self.containers.create(self._trial.documents)
         self._record_new()
         self._handover.stop_old()
+        self._copy_stored_files()
         self.containers.start_new()
         if self.listening is not Listening.NOWHERE:
             self._await_new_version()

@@ -6,12 +6,14 @@ Docker's DNS answers with any container that has the name, on any network of the
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from rosterd_ctl.planning.definitions import Definitions
-from rosterd_ctl.project.model import Project, Service
+from rosterd_ctl.checks.finding import Finding
+from rosterd_ctl.checks.kinds import Check
+from rosterd_ctl.checks.proposal import Proposal
+from rosterd_ctl.project.model import Project
 from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.state.endpoints import (
     Endpoint,
@@ -43,67 +45,53 @@ class Clash:
     is_other_down: bool = field(compare=False)
 
     @property
-    def warning(self) -> str:
-        """The text for a project that runs already. A plain deploy would leave its database on the old network."""
-        return f"{self}. In that deploy, name all services, since a data service changes only if it is named"
+    def as_new(self) -> Finding:
+        return Finding(Check.NAME_CLASH, self.service, self._fact, _REMEDY.format(service=self.service))
 
-    def __str__(self) -> str:
+    @property
+    def as_present(self) -> Finding:
+        """The finding for a project that runs already. A plain deploy would leave its database on the old network."""
+        remedy = _REMEDY.format(service=self.service)
+        remedy += ". In that deploy, name all services, since a data service changes only if it is named"
+        return Finding(Check.SHARED_NAME, self.service, self._fact, remedy)
+
+    @property
+    def _fact(self) -> str:
         other = f"{self.other}, which is down," if self.is_other_down else self.other
         return (
-            f"{self.service}: {other} has the name {self.name} too, on {self.network}. "
-            f"So {self.user} can reach the wrong project's {self.name}: {_REMEDY.format(service=self.service)}"
+            f"{other} has the name {self.name} too, on {self.network}. "
+            f"So {self.user} can reach the wrong project's {self.name}"
         )
 
 
-@dataclass(frozen=True, slots=True)
-class SharedNames:
-    """What a plan says about the shared names."""
-
-    refusals: Sequence[str] = ()
-    warnings: Sequence[str] = ()
-    notes: Sequence[str] = ()
-
-    def without_refusals(self) -> SharedNames:
-        """Return them as warnings, for a release that only returns to what has run before."""
-        return SharedNames((), [*self.refusals, *self.warnings], self.notes)
-
-
-def judge(
-    definitions: Definitions,
-    created: Sequence[Service],
-    removed: Collection[str],
-    hosts: Sequence[HostState],
-    history: History,
-    neighbours: Mapping[str, Neighbours],
-) -> SharedNames:
-    """Judge the project as it would run after a release. A clash that it has had before is only a warning."""
-    others = _other_endpoints(hosts, neighbours)
+def findings(proposal: Proposal) -> Iterator[Finding]:
+    """Yield the clashes of the project as it would run after the release."""
+    hosts, history = proposal.hosts, proposal.history
+    others = _other_endpoints(hosts, proposal.request.neighbours)
     if not others:
-        return SharedNames()
-    replaced = {*removed, *(service.name for service in created)}
+        return
+    replaced = {*proposal.plan.removed, *proposal.created_names}
     after = [endpoint for endpoint in _own_endpoints(hosts, history) if endpoint.service not in replaced]
-    for service in created:
-        placed = definitions.placement.hosts[service.name]
-        after += [service_endpoint(definitions.project, service, host) for host in placed]
+    after += [service_endpoint(proposal.project, service, host) for service, host in proposal.creations()]
     earlier = set(_clashes(_earlier_endpoints(hosts, history), others))
 
-    refusals, warnings, unused = [], [], []
+    unused = []
     for clash in _distinct(_clashes(after, others)):
         if clash.user and clash not in earlier:
-            refusals.append(str(clash))
+            yield clash.as_new
         elif clash.is_other_down:
             continue
         elif clash.user:
-            warnings.append(clash.warning)
+            yield clash.as_present
         else:
             unused.append(clash)
-    return SharedNames(refusals, warnings, list(_notes(unused)))
+    yield from _notes(unused)
 
 
 def present_warnings(hosts: Sequence[HostState], history: History, neighbours: Mapping[str, Neighbours]) -> list[str]:
     """Return the used names that lead to two projects today."""
     clashes = _distinct(_clashes(_own_endpoints(hosts, history), _other_endpoints(hosts, neighbours)))
-    return [clash.warning for clash in clashes if clash.user and not clash.is_other_down]
+    return [clash.as_present.sentence for clash in clashes if clash.user and not clash.is_other_down]
 
 
 def may_share_network(project: Project) -> bool:
@@ -171,10 +159,11 @@ def _distinct(clashes: Iterator[Clash]) -> list[Clash]:
     return list(dict.fromkeys(gravest_first))
 
 
-def _notes(unused: Sequence[Clash]) -> Iterator[str]:
+def _notes(unused: Sequence[Clash]) -> Iterator[Finding]:
     """Yield one note for each name and network, since many previews may share a proxy's network."""
     projects = defaultdict(list)
     for clash in unused:
         projects[clash.name, clash.network].append(clash.other)
     for (name, network), others in projects.items():
-        yield f"on {network}, the name {name} also leads to {', '.join(sorted(others))}; no service is seen to use it"
+        fact = f"on {network}, the name {name} also leads to {', '.join(sorted(others))}; no service is seen to use it"
+        yield Finding(Check.UNUSED_SHARED_NAME, "", fact)

@@ -7,6 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
+from rosterd_ctl.checks.finding import Finding
+from rosterd_ctl.checks.kinds import Check
+from rosterd_ctl.checks.proposal import Proposal
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.project import guesses, units
@@ -14,33 +17,40 @@ from rosterd_ctl.project.model import Kind, Project, Service, project_index
 from rosterd_ctl.remote.running import HostState
 
 
-def obstacles(definitions: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
+def findings(proposal: Proposal) -> Iterator[Finding]:
+    for service, host in proposal.creations():
+        yield from _named_connections(proposal, service, host)
+        yield from _likely_connections(proposal, service, host)
+    yield from _connections_to_apps(proposal)
+
+
+def _named_connections(proposal: Proposal, service: Service, host: HostState) -> Iterator[Finding]:
     """Yield the failing connections that the Compose file names."""
+    definitions, started = proposal.definitions, proposal.created_names
     for other in definitions.remote_needs(service, host):
         if other.kind is Kind.MIGRATION or (other.kind is Kind.WORKER and not other.offered_ports):
             continue  # nothing listens there, so this is only an order of starts
         if _port_remedy(definitions, other, started):
-            yield _problem(definitions, service, host, other, started)
+            yield from _if_unreachable(Check.UNREACHABLE_SERVICE, definitions, service, host, other, started)
 
 
-def warnings(definitions: Definitions, service: Service, host: HostState, started: Collection[str]) -> Iterator[str]:
+def _likely_connections(proposal: Proposal, service: Service, host: HostState) -> Iterator[Finding]:
     """Yield the connections that would fail, although the file names none. An app may have them in its source."""
-    for other in definitions.remote_peers(service, host, _likely_peers(definitions.project, service)):
-        problem = _problem(definitions, service, host, other, started)
-        if problem and not _is_front_of(definitions.project, service, other):
-            yield problem
+    definitions, started = proposal.definitions, proposal.created_names
+    for other in definitions.remote_peers(service, host, _likely_peers(proposal.project, service)):
+        if not _is_front_of(proposal.project, service, other):
+            yield from _if_unreachable(Check.UNREACHABLE_PEER, definitions, service, host, other, started)
 
 
-def front_warnings(definitions: Definitions, started: Collection[str]) -> Iterator[str]:
+def _connections_to_apps(proposal: Proposal) -> Iterator[Finding]:
     """Yield each site that cannot reach its app from one of its hosts. Requests fail there, even if nothing changes."""
-    project = definitions.project
+    definitions, project = proposal.definitions, proposal.project
+    started = {step.service.name for step in proposal.plan.all_steps}
     for site in project.services_of_kind(Kind.SITE):
-        for host in definitions.placement.hosts[site.name]:
+        for host in proposal.hosts_of(site):
             for other in definitions.remote_peers(site, host, _likely_peers(project, site)):
-                if _is_front_of(project, site, other) and (
-                    problem := _problem(definitions, site, host, other, started)
-                ):
-                    yield f"{site.name}: {problem}"
+                if _is_front_of(project, site, other):
+                    yield from _if_unreachable(Check.UNREACHABLE_APP, definitions, site, host, other, started)
 
 
 def _is_front_of(project: Project, site: Service, other: Service) -> bool:
@@ -74,10 +84,10 @@ def _servers(project: Project) -> set[str]:
     return servers
 
 
-def _problem(
-    definitions: Definitions, service: Service, host: HostState, other: Service, started: Collection[str]
-) -> str:
-    """Return why a service on this host cannot reach another one, with the remedies; empty if it can."""
+def _if_unreachable(
+    check: Check, definitions: Definitions, service: Service, host: HostState, other: Service, started: Collection[str]
+) -> Iterator[Finding]:
+    """Yield a finding if a service on this host cannot reach another one."""
     project, remedies = definitions.project, []
     if remedy := _port_remedy(definitions, other, started):
         remedies.append(remedy)
@@ -86,15 +96,16 @@ def _problem(
         if networks and all(network.get("internal") for network in networks):
             remedies.append(f"add {end.name} to a network that is not `internal`")
     if not remedies:
-        return ""
+        return
     there = definitions.placement.hosts[other.name][0]
-    problem = f"on {host.name} it cannot reach {other.name}, which runs on {there.name}: {', and '.join(remedies)}"
+    fact = f"on {host.name} it cannot reach {other.name}, which runs on {there.name}"
+    remedy = ", and ".join(remedies)
     is_its_app = other in units.apps_of(project, service)
     if is_its_app and not other.hosts and not project.data_of(other):
-        problem += f". To run {other.name} on each host of the site instead, give it `x-rosterd: {{kind: app}}`"
+        remedy += f". To run {other.name} on each host of the site instead, give it `x-rosterd: {{kind: app}}`"
     elif is_its_app:
-        problem += f". Or keep {service.name} beside its app, with `x-rosterd: {{hosts: [{there.url}]}}`"
-    return problem
+        remedy += f". Or keep {service.name} beside its app, with `x-rosterd: {{hosts: [{there.url}]}}`"
+    yield Finding(check, service.name, fact, remedy)
 
 
 def _port_remedy(definitions: Definitions, other: Service, started: Collection[str]) -> str:

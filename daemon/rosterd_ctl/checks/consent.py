@@ -1,0 +1,104 @@
+"""What the user has agreed to beforehand: by `--yes`, by `--accept`, or by a service's `x-rosterd.accept`. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from difflib import get_close_matches
+from typing import Final
+
+from rosterd_ctl.checks.finding import Finding
+from rosterd_ctl.checks.kinds import BY_ID, QUESTIONS, Check, Command, Level
+from rosterd_ctl.errors import Refused
+
+_TABLE: Final = "docs/reference/checks.md"
+_ACCEPTED_BY_PATH: Final = (Check.LOST_FILES, Check.UNCOPIED_FILES)
+"""Their id would also accept a database that the app creates later."""
+_NEVER_OF_ONE_SERVICE: Final = (
+    Check.OLDER_CHECKOUT,
+    Check.PROJECT_NAME,
+    Check.UNAPPLIED_EDIT,
+    Check.UNRELEASED_APP,
+    Check.GUESSED_DATA,
+    Check.UNLISTED_DATA,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Consent:
+    command: Command
+    yes: bool = False
+    accepted: Collection[Check] = ()
+    """From `--accept`."""
+    in_file: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The ids and paths of `x-rosterd.accept`, by service."""
+    has_terminal: bool = False
+
+    def needs_answer(self, check: Check) -> bool:
+        """Return whether a finding of this check stops the command, unless a person agrees at the terminal."""
+        level = check.levels[self.command]
+        if level not in QUESTIONS or check in self.accepted:
+            return False
+        if level is Level.ASK_ALWAYS:
+            return True
+        if self.yes:
+            return False
+        names_all_its_answers = self.command is Command.DEPLOY and bool(self.accepted)
+        return level is Level.ASK or self.has_terminal or names_all_its_answers
+
+    def is_meant(self, finding: Finding) -> bool:
+        """Return whether the Compose file ends this warning."""
+        is_listed = finding.check.id in self.in_file.get(finding.service, ())
+        return is_listed and not _why_not_in_file(finding.check.id)
+
+    def dispensable_paths(self, service: str) -> list[str]:
+        """Return the files and folders that may end with a service's container."""
+        return [entry for entry in self.in_file.get(service, ()) if entry.startswith("/")]
+
+
+def parse_question(word: str) -> Check:
+    """Return the check that `--accept` names. Raises ValueError."""
+    if word.startswith("/"):
+        raise ValueError(f"{word} is a path: list it as `accept` below the service's x-rosterd")
+    if word not in BY_ID:
+        raise ValueError(_describe_unknown(word))
+    check = BY_ID[word]
+    if check.is_question:
+        return check
+    if Level.REFUSE in check.levels.values():
+        raise ValueError(f"{word} is a refusal, which no option lifts: follow the remedy that the plan prints")
+    if not _why_not_in_file(word):
+        raise ValueError(f"{word} is a warning: to end it, list it as `accept` below the service's x-rosterd")
+    raise ValueError(f"{word} is no question, and stops no command: omit it")
+
+
+def require_valid_keys(in_file: Mapping[str, Sequence[str]]) -> None:
+    """Raise Refused for each entry of `x-rosterd.accept` that would have no effect."""
+    errors = []
+    for service, entries in in_file.items():
+        causes = (_why_not_in_file(entry) for entry in entries if not entry.startswith("/"))
+        errors += [f"{service}: in x-rosterd.accept, {cause}" for cause in causes if cause]
+    if errors:
+        raise Refused("\n".join(errors))
+
+
+def _why_not_in_file(word: str) -> str:
+    """Return why a service cannot accept an id, with the remedy; empty if it can."""
+    check = BY_ID.get(word)
+    if check is None:
+        return f"{_describe_unknown(word)}. A path begins with /"
+    if check in _ACCEPTED_BY_PATH:
+        return f"{word} would accept later files too: list the paths that may go, such as /app/static"
+    if check.is_warning and check not in _NEVER_OF_ONE_SERVICE:
+        return ""
+    if check.is_question:
+        return f"{word} is a question: remove it, and give `--accept {word}` to the command"
+    if Level.REFUSE in check.levels.values():
+        return f"{word} is a refusal, which no key lifts: remove it"
+    return f"{word} is no warning about one service: remove it"
+
+
+def _describe_unknown(word: str) -> str:
+    if similar := get_close_matches(word.lower(), BY_ID, n=1, cutoff=0.75):
+        return f"{word!r} is not the id of a check: write {similar[0]}, or see {_TABLE}"
+    return f"{word!r} is not the id of a check: the plan prints each id in brackets, and {_TABLE} lists them"

@@ -1,0 +1,80 @@
+"""Finds the files that a new mount would cover: those of a container's own, and those of an outer volume."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from requests import HTTPError
+
+from rosterd_ctl.checks import stored_files
+from rosterd_ctl.checks.diffs import Diffs
+from rosterd_ctl.checks.late_volumes import Covered
+from rosterd_ctl.checks.proposal import Proposal
+from rosterd_ctl.console import waiting
+from rosterd_ctl.planning.moves import Place
+from rosterd_ctl.project.model import (
+    Project,
+)
+from rosterd_ctl.remote.container_files import find_file, read_status
+from rosterd_ctl.remote.engine import ignore_failure
+from rosterd_ctl.remote.hosts import Host, host_named
+from rosterd_ctl.remote.journals import open_journal
+from rosterd_ctl.remote.running import Container
+from rosterd_ctl.transfer.data import has_content
+
+
+def find_covered(proposal: Proposal, hosts: Sequence[Host], diffs: Diffs) -> Iterator[Covered]:
+    """Yield each new mount that covers files of a container. This takes the time that it needs."""
+    for state, container in stored_files.replaced_containers(proposal):
+        service, host = proposal.project.services[container.service], host_named(hosts, state.name)
+        placed = proposal.hosts_of(service)
+        destination = next((other for other in placed if other.name == state.name), placed[0])
+        mounts = stored_files.new_storage(service, proposal.definitions.mounts(service, destination), container)
+        for mount in mounts:
+            with waiting(f"{service.name}: looking for files in {mount.target}"):
+                example = _file_below(mount.target, host, container, diffs)
+            if example:
+                yield _with_details(Covered(state, container, mount, destination, example), proposal.project, hosts)
+
+
+def _file_below(target: str, host: Host, container: Container, diffs: Diffs) -> str:
+    """Return one of the files that count as data at or below a path; empty if there is none."""
+
+    def is_data(path: str) -> bool:
+        is_in_inner_mount = stored_files.mount_around(path, container) is not outer
+        return (
+            stored_files.is_within(path, target) and not is_in_inner_mount and stored_files.may_be_data(path, container)
+        )
+
+    outer = stored_files.mount_around(target, container)
+    if outer:
+        with ignore_failure("some engines read no file of a container that has their socket", HTTPError):
+            return find_file(host.engine, container.id, target, is_data)
+        return f"any in {outer.source}"
+    diffs.begin(host, container)
+    paths = filter(is_data, diffs.result(container).leaves)
+    return next((path for path in paths if _may_be_file(host, container, path)), "")
+
+
+def _may_be_file(host: Host, container: Container, path: str) -> bool:
+    with ignore_failure("some engines read no file of a container that has their socket", HTTPError):
+        status = read_status(host.engine, container.id, path)
+        return status is not None and status.is_regular
+    return True
+
+
+def _with_details(covered: Covered, project: Project, hosts: Sequence[Host]) -> Covered:
+    """Add what the storage has, and what would spoil a copy."""
+    storage = Place(covered.destination.name, project.device_of(covered.mount) or covered.mount.source)
+    is_used = bool(storage.name) and has_content(storage, hosts)
+    return replace(covered, has_content=is_used, hindrance=_hindrance(covered, host_named(hosts, covered.host.name)))
+
+
+def _hindrance(covered: Covered, host: Host) -> str:
+    if "name=userns" in (host.engine.api.info().get("SecurityOptions") or ()):
+        return f"Docker on {host.name} remaps the owners of files"
+    with ignore_failure("the copy itself looks again", HTTPError):
+        if covered.is_file and (journal := open_journal(host, covered.container, covered.mount.target)):
+            return f"the database has writes in {journal}, and needs a mounted folder for both files"
+    return ""

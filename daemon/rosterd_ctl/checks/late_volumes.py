@@ -1,0 +1,152 @@
+"""Decides what becomes of the files that a new mount covers: a copy, a question or a refusal. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from rosterd_ctl.checks.finding import Finding, first_of
+from rosterd_ctl.checks.kinds import Check
+from rosterd_ctl.checks.proposal import Proposal
+from rosterd_ctl.checks.stored_files import is_within
+from rosterd_ctl.hints import docker_on, rosterctl
+from rosterd_ctl.planning.late_copies import LateCopy
+from rosterd_ctl.planning.moves import Place
+from rosterd_ctl.project.model import (
+    Mount,
+)
+from rosterd_ctl.remote.running import Container, HostState
+
+_GUIDE: Final = "docs/guide/data.md#copy-by-hand"
+_BY_HAND: Final = f"Copy the files by hand, as in {_GUIDE}"
+
+
+@dataclass(frozen=True, slots=True)
+class Covered:
+    """The files of one container below a new mount, whose storage lies on `destination`."""
+
+    host: HostState
+    container: Container
+    mount: Mount
+    destination: HostState
+    example: str
+    """One of the files."""
+    has_content: bool = False
+    """The storage has files already."""
+    hindrance: str = ""
+    """Why the engine could not give a usable copy."""
+
+    @property
+    def place(self) -> Place:
+        return Place(self.destination.name, self.mount.source)
+
+    @property
+    def is_file(self) -> bool:
+        return self.example == self.mount.target
+
+    @property
+    def files(self) -> str:
+        """The words for them in a finding."""
+        stored = f"that {self.container.name} on {self.host.name} has stored there"
+        return f"the file {stored}" if self.is_file else f"the files {stored}, such as {self.example}"
+
+
+def decide(proposal: Proposal, found: Sequence[Covered], *, copies_data: bool) -> tuple[list[LateCopy], list[Finding]]:
+    """Return the copies that the release has to make, and a finding for each other case."""
+    copies, findings = [], []
+    for covered in found:
+        obstacle = next(_obstacles(proposal, covered, found), "")
+        if covered.has_content:
+            findings.append(_choice_of_content(proposal, covered, copies_data=copies_data, can_copy=not obstacle))
+        elif obstacle or not copies_data:
+            findings.append(_refusal(proposal, covered, obstacle))
+        else:
+            copies.append(_copy_of(proposal, covered))
+    return copies, findings
+
+
+def _copy_of(proposal: Proposal, covered: Covered) -> LateCopy:
+    container, target = covered.container, covered.mount.target
+    new_mounts = proposal.project.services[container.service].mounts
+    others = {*container.mounts, *(mount.target for mount in new_mounts if mount.holds_data)} - {target}
+    inner = tuple(sorted(other for other in others if is_within(other, target)))
+    return LateCopy(container, target, covered.place, covered.is_file, inner)
+
+
+def _refusal(proposal: Proposal, covered: Covered, obstacle: str) -> Finding:
+    copy = rosterctl("deploy", "--copy-data", *proposal.request.named)
+    remedies = [obstacle or f"{copy} stops the app, copies them, and starts the new version"]
+    if covered.is_file:
+        remedies.append("If the mount is only configuration, add :ro to it")
+    down = rosterctl("down", "--keep-names")
+    remedies.append(f"To go on without them, run {down} first, which deletes all files outside the volumes")
+    fact = f"the new mount at {covered.mount.target} would lack {covered.files}"
+    return Finding(Check.COVERED_FILES, covered.container.service, fact, "\n".join(remedies))
+
+
+def _choice_of_content(proposal: Proposal, covered: Covered, *, copies_data: bool, can_copy: bool) -> Finding:
+    """Return the finding for storage that has files too. After a failed attempt, either side may have later writes."""
+    place, service, named = covered.place, covered.container.service, proposal.request.named
+    if place.is_volume:
+        removal = docker_on(covered.destination.url, "volume", "rm", place.name)
+        clear = f"save what you need of it, and delete it with {removal}"
+    else:
+        clear = "move it away there"
+    copy_again = (
+        f"If it is an earlier copy, and you want the container's files, {clear}. "
+        f"Then run {rosterctl('deploy', '--copy-data', *named)}"
+    )
+    keep_files = copy_again if can_copy else f"To keep both, merge them first, as in {_GUIDE}"
+    if not copies_data:
+        fact = f"at {covered.mount.target} it gets what {place} has already, and loses {covered.files}"
+        return Finding(Check.REPLACED_FILES, service, fact, keep_files)
+    keep_storage = rosterctl("deploy", "--accept", Check.REPLACED_FILES.id, *named)
+    fact = f"{covered.mount.target} is not copied, since {place} has content, and may have taken writes"
+    remedy = f"{keep_files}\nTo go on with that content, and lose the container's files there, run {keep_storage}"
+    return Finding(Check.BLOCKED_COPY, service, fact, remedy)
+
+
+def _obstacles(proposal: Proposal, covered: Covered, found: Sequence[Covered]) -> Iterator[str]:
+    """Yield why `--copy-data` cannot fill a mount, with the remedy."""
+    service = proposal.project.services[covered.container.service]
+    if not covered.mount.source:
+        yield "Give the new volume a name, so that --copy-data can fill it"
+    if covered.is_file and covered.place.is_volume:
+        yield "A volume cannot take the place of a file: mount a path, or a volume at a folder"
+
+    # A replica without such files may store one until it stops.
+    sources = [container for host in proposal.hosts for container in host.present(service.name)]
+    sources += [other.container for other in found if other.place == covered.place and other is not covered]
+    if len(sources) > 1:
+        names = first_of(sorted({container.name for container in sources}), 3)
+        yield f"--copy-data copies from one place, but there are several, in {names}. {_BY_HAND}"
+    if [host.name for host in proposal.hosts_of(service)] != [covered.host.name]:
+        yield f"--copy-data fills storage on the container's host: keep {service.name} on {covered.host.name} for now"
+    if covered.mount.options.get("subpath"):
+        yield f"--copy-data fills no `subpath`. {_BY_HAND}"
+    if covered.hindrance:
+        yield f"--copy-data cannot be used, since {covered.hindrance}. {_BY_HAND}"
+    for name in _earlier_writers(proposal, covered):
+        yield (
+            f"--copy-data needs empty storage, but {name} could write it before the copy: "
+            f"give the mount only to {service.name} in this deploy, and to the others in the next"
+        )
+
+
+def _earlier_writers(proposal: Proposal, covered: Covered) -> Iterator[str]:
+    """Yield the containers that write the storage now, and the services that would start on it before the copy."""
+
+    def writes(mounts: Iterable[Mount]) -> bool:
+        return any(mount.holds_data and is_within(mount.source, covered.mount.source) for mount in mounts)
+
+    host = covered.destination
+    for container in (*host.containers, *host.neighbours):
+        if container.is_running and writes(container.mounts.values()):
+            yield container.name
+    for step in proposal.plan.steps:
+        if any(part.service.name == covered.container.service for part in step.parts):
+            return
+        for part in step.parts:
+            if host.name in part.replicas and writes(proposal.definitions.mounts(part.service, host)):
+                yield part.service.name

@@ -1,0 +1,110 @@
+"""Which of the files that a container has written outside its mounts count as data. Pure."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from rosterd_ctl.checks.proposal import Proposal
+from rosterd_ctl.project.model import Kind, Mount, Service
+from rosterd_ctl.remote.container_files import Changes
+from rosterd_ctl.remote.running import Container, HostState
+
+_DISPOSABLE: Final = re.compile(
+    r"""
+    ^/(dev|run|var/run|var/lock|var/lib/apt)/
+    | /([^/]*[._-])?(te?mp|caches?|logs?)/
+    | /(__pycache__|\.npm|\.next|php/sessions|storage/framework)/
+    | \.(pyc|te?mp|cache|pid|lock|sock|log([.-][\d-]+)?(\.gz)?)$
+    | /(\.\w+_history|\.lesshst|\.viminfo|\.wget-hsts|celerybeat-schedule[^/]*)$
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
+"""Temporary files, caches and logs, by their usual names."""
+_JOURNAL: Final = re.compile(r"-(wal|shm|journal)$")
+
+
+def is_within(path: str, folder: str) -> bool:
+    return f"{path}/".startswith(f"{folder.rstrip('/')}/")
+
+
+def replaced_containers(proposal: Proposal) -> Iterator[tuple[HostState, Container]]:
+    """Yield the containers that get a successor, except those of migrations and jobs."""
+    for service in proposal.created:
+        if service.kind is not Kind.MIGRATION and not proposal.history.is_job(service.name):
+            for host in proposal.hosts:
+                yield from ((host, container) for container in host.present(service.name))
+
+
+def may_be_data(path: str, container: Container) -> bool:
+    """Return whether a path is neither disposable nor a mount point.
+
+    The journal of a mounted database is left out, since it has a warning of its own.
+    """
+    return not _DISPOSABLE.search(path) and _JOURNAL.sub("", path) not in container.mounts
+
+
+def mount_around(path: str, container: Container) -> Mount | None:
+    """Return the innermost mount in which a path of a container lies."""
+    targets = [target for target in container.mounts if is_within(path, target)]
+    return container.mounts[max(targets, key=len)] if targets else None
+
+
+def new_storage(service: Service, placed: Sequence[Mount], container: Container) -> Iterator[Mount]:
+    """Yield those of a service's `placed` mounts that are writable, and lie where a container may have stored files.
+
+    A new VOLUME of the image is not among them, since a script that deploys an unchanged file must not be refused.
+    """
+    for written, mount in zip(service.mounts, placed, strict=True):
+        is_of_image = not written.source and mount.target in service.image.volumes
+        is_cache = _DISPOSABLE.search(f"{mount.target}/")
+        if not mount.holds_data or is_of_image or is_cache or mount.target in container.mounts:
+            continue
+        outer = mount_around(mount.target, container)
+        if outer is None or (outer.holds_data and not _leads_to_same_files(outer, mount)):
+            yield mount
+
+
+def _leads_to_same_files(outer: Mount, inner: Mount) -> bool:
+    before = posixpath.join(outer.source, posixpath.relpath(inner.target, outer.target))
+    after = posixpath.join(inner.source, inner.options.get("subpath", ""))
+    return posixpath.normpath(before) == posixpath.normpath(after)
+
+
+@dataclass(frozen=True, slots=True)
+class Group:
+    """The changed paths of one folder, the most telling ones first."""
+
+    folder: str
+    paths: Sequence[str]
+    is_whole: bool
+    """The folder has nothing else, so that a finding can name it. Any other may have the app's code."""
+
+
+def groups_of(changes: Changes, container: Container, spared: Collection[str]) -> list[Group]:
+    """Return the possible data outside the `spared` paths, by the outermost whole folder, or else by its own."""
+    mixed = {folder for path in (*spared, *container.mounts) for folder in _folders_above(path)}
+    whole = changes.added - mixed
+    paths: dict[str, list[str]] = {}
+    for path in changes.leaves:
+        if may_be_data(path, container) and not any(is_within(path, place) for place in spared):
+            folders = [folder for folder in _folders_above(path) if folder in whole]
+            paths.setdefault(folders[-1] if folders else posixpath.dirname(path), []).append(path)
+    groups = [Group(folder, _telling_first(own, changes.added), folder in whole) for folder, own in paths.items()]
+    # A `chown -R` at the start changes thousands of the image's files, so the folders with new ones come first.
+    return sorted(groups, key=lambda group: (changes.added.isdisjoint(group.paths), group.folder.count("/")))
+
+
+def _folders_above(path: str) -> Iterator[str]:
+    while (parent := posixpath.dirname(path)) != path:
+        yield parent
+        path = parent
+
+
+def _telling_first(paths: Sequence[str], added: Collection[str]) -> list[str]:
+    """Sort paths so that a few stand for many: one of each folder and type, the new ones first, from the top down."""
+    unlike = set({(posixpath.dirname(path), posixpath.splitext(path)[1]): path for path in paths}.values())
+    return sorted(paths, key=lambda path: (path not in unlike, path not in added, path.count("/")))
