@@ -62,6 +62,7 @@ nav:
       - Labels: docs/reference/labels.md
       - Settings: docs/reference/settings.md
       - Deploys: docs/reference/deploys.md
+      - A plan's checks: docs/reference/checks.md
       - Projects: docs/reference/projects.md
       - Daily work: docs/reference/daily-work.md
       - Routing: docs/reference/routing.md

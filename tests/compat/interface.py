@@ -29,6 +29,8 @@ def items(tree):
         readers += rosterctl, scripts, compose_keys, labels, host_folders, programs_in_images
     if (tree / "daemon" / "rosterd_node" / "hosts" / "retire.py").exists():  # from 0.6.0 on
         readers += (imports_in_images,)
+    if (tree / "daemon" / "rosterd_ctl" / "checks" / "kinds.py").exists():  # from 0.9.0 on
+        readers += (checks,)
     return {item for reader in readers for item in reader(tree)}
 
 
@@ -181,6 +183,12 @@ def compose_keys(tree):
         if heading == "x-rosterd":
             parent = "services.NAME." if "inside" in key else ""
             yield f"compose-key {parent}x-rosterd.{spans(key)[0]}"
+
+
+def checks(tree):
+    for heading, (check, *_) in rows(reference(tree, "checks.md")):
+        if heading == "All checks":
+            yield f"check {spans(check)[0]}"
 
 
 def labels(tree):
