@@ -93,7 +93,7 @@ def _panic(finding: Finding, service: schema.Service, _: Evidence) -> Ending:
 
 def _degraded(finding: Finding, service: schema.Service, seen: Evidence) -> Ending:
     name, since = finding.subject, seen.responses.get(finding.subject, NOTHING)
-    figures = f"{since.errors} of {counted(max(since.total, since.errors), 'request')} have failed since"
+    figures = f"{since.errors} of {counted(max(since.total, since.errors), 'request')} failed since then"
     if since.served >= MIN_GOOD_RESPONSES and since.ratio <= finding.error_limit:
         return _well(f"{name} responds well again; {figures}")
     if since.served >= MIN_GOOD_RESPONSES:

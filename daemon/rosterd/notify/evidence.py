@@ -24,11 +24,15 @@ class Evidence:
     responses: Mapping[str, Sample]
     """The requests of each service since it was last degraded."""
     watched_files: Container[str]
+    still_open: Container[str] = ()
+    """The services for which `maint --service` has no effect, since a custom template routes by itself."""
 
     @classmethod
     def of(cls, survey: Survey, responses: Mapping[str, Sample], watched_files: Container[str]) -> Evidence:
         overview, status, problems = survey
-        return cls(status, problems, overview.report.table.entries, overview.servers_in, responses, watched_files)
+        report = overview.report
+        still_open = () if report.uses_routes else report.in_maintenance
+        return cls(status, problems, report.table.entries, overview.servers_in, responses, watched_files, still_open)
 
     @cached_property
     def services(self) -> Mapping[str, schema.Service]:
@@ -37,7 +41,8 @@ class Evidence:
     @cached_property
     def closed(self) -> frozenset[str]:
         """The services in maintenance, and their canaries."""
-        closed = frozenset(name for name, each in self.services.items() if each.get("maintenance"))
+        marked = (name for name, each in self.services.items() if each.get("maintenance"))
+        closed = frozenset(name for name in marked if name not in self.still_open)
         return closed.union(name for name, each in self.services.items() if wording.canary_of(each) in closed)
 
     @cached_property

@@ -24,24 +24,24 @@ def _clients(seen: Evidence) -> str:
         return "probably not served, since HAProxy does not respond"
     if not seen.services and not seen.status["ready"]:
         return "HAProxy runs, but its servers are not known yet"
-    by_effect: dict[str, list[str]] = {}
+    by_effect: dict[str, list[str]] = {_NOT_SERVED: []}  # the worst comes first
     for name, service in seen.services.items():
         if not wording.canary_of(service) or service["serving"]:  # else its main service takes its clients
-            by_effect.setdefault(_effect(service), []).append(name)
+            by_effect.setdefault(_effect(service, seen), []).append(name)
     for row in seen.status.get("other_backends", ()):
         if row["down"]:
-            by_effect.setdefault(_NOT_SERVED, []).append(row["name"])
+            by_effect[_NOT_SERVED].append(row["name"])
         elif row["serving"]:
             by_effect.setdefault("", []).append(row["name"])
     unaffected = by_effect.pop("", [])
-    parts = [effect.format(first_few(names, MAX_NAMED)) for effect, names in by_effect.items()]
+    parts = [effect.format(first_few(names, MAX_NAMED)) for effect, names in by_effect.items() if names]
     if unaffected:
         parts.append(f"servers take the requests of {first_few(unaffected, MAX_NAMED)}")
     return "; ".join(parts) or "there is no service"
 
 
-def _effect(service: schema.Service) -> str:
-    if service.get("maintenance"):
+def _effect(service: schema.Service, seen: Evidence) -> str:
+    if service["name"] in seen.closed:
         return "the maintenance page is on for {}"
     if wording.is_idle(service):
         return "no server is expected for {}"

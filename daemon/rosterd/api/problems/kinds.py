@@ -146,9 +146,9 @@ DECLARATION = Kind("declaration", _WARNING, "a-declaration-is-refused", _EXPLAIN
 NO_CERTIFICATE = Kind("certificate", _WARNING, "a-certificate-is-rejected-or-expires",
     health=("HTTPS has no valid certificate",))
 EXPIRED = replace(NO_CERTIFICATE,
-    health=("a certificate has expired", "{count} certificates have expired"))
+    health=("certificate {subject} has expired", "{count} certificates have expired"))
 EXPIRING = replace(NO_CERTIFICATE,
-    health=("a certificate expires soon", "{count} certificates expire soon"))
+    health=("certificate {subject} expires soon", "{count} certificates expire soon"))
 DOWN = Kind("down", _WARNING, "a-server-is-down", _EXPLAIN, is_minor=True, awaits_checks=True,
     health=("{detail} down",))
 REMOVED = Kind("removed", _WARNING, "a-site-was-removed", advice.rosterd("forget", "NODE"), is_minor=True,
