@@ -97,7 +97,8 @@ def test_deploy_drain_and_maintenance_cover_a_second_site(tmp_path):
         wait_status(balancer, 200, "shop")
         with visitors([balancer], ["GET /", "GET /admin"]) as answers:
             run = Run(site, "bad", {"GET /admin": 500}, ["--watch=20"])
-            assert (run.finish(), "/admin got 500" in run.messages) == (1, True), run.messages
+            # The rule of error rates decides first if HAProxy is read between a 500 and its fallback.
+            assert (run.finish(), "rescued by the old version (GET /admin)" in run.messages) == (1, True), run.messages
             run = Run(site, "typo", tags={"other.hosts": "a..test"}, options=[SHORT_WAIT])
             assert (run.finish(), "other.hosts" in run.messages) == (1, True), run.messages
             run = Run(site, "2", {"CHECK /": 500}, ["--watch=1"], {"admin.check": "/up"})

@@ -56,7 +56,7 @@ def test_each_route_is_judged_by_the_old_version(cluster, rules):
     rows = [({"POST .*": 403}, "POST /order", {}, "--closes /order")]
     if not rules:
         rows += [
-            ({"GET /item/.*": 500}, "GET /item/{}", {}, "GET /item/* got 500"),
+            ({"GET /item/.*": 500}, "GET /item/{}", {}, "rescued by the old version (GET /item/*)"),
             ({"GET /cart": "http://shop/cart"}, "GET /cart", {}, "GET /cart got a redirect loop"),
             ({"GET /live": 404}, "GET /live", UPGRADE, "WebSocket /live got 404"),
         ]
