@@ -23,6 +23,8 @@ from testbed.markdown import Page
 from tests.e2e.visits import load_of, servers, status, traffic, until_served, worker_pid
 
 FOLLOWED_WITHIN_S = 30.0
+RATE_FOR_ONE = 40.0
+"""What one web container can serve on a busy machine. The load does not wait for responses, so any more piles up."""
 
 
 async def test_cluster_is_scaled_up_and_down_without_a_reload(cluster: ContainerCluster) -> None:
@@ -59,15 +61,10 @@ async def leftovers(cluster: ContainerCluster) -> list[str]:
 
 
 async def test_no_request_fails_when_web_containers_are_stopped_killed_or_restarted(cluster: ContainerCluster) -> None:
-    """The only exception is an answer that a killed server has sent in part, which HAProxy cannot request again.
-
-    A paused container is tested at the end, which needs a shorter timeout of the check than the default.
-    """
-    with cluster.template.with_name("rosterd.toml").open("a", encoding="utf-8") as settings:
-        settings.write("check = { timeout_s = 1 }\n")
+    """The only exception is an answer that a killed server has sent in part, which HAProxy cannot request again."""
     await cluster.up("ha", "webapp", webapps=4)
     stopped, killed, restarted, paused = await until_served(cluster, 4)
-    async with load_of(cluster) as load:
+    async with load_of(cluster, RATE_FOR_ONE) as load:
         await cluster.stop(stopped)
         assert (await cluster.described(stopped))["State"]["ExitCode"] == 0
         await until_served(cluster, 3)
@@ -97,9 +94,17 @@ async def pause_for_long(cluster: ContainerCluster, paused: Container) -> None:
 
     HAProxy checks it every 2 s, and has it down after three checks that take longer than 1 s.
     """
-    async with load_of(cluster) as load:
-        await cluster.pause(paused)
+    # Not earlier, since so short a timeout would also take out a last server that is merely busy.
+    with cluster.template.with_name("rosterd.toml").open("a", encoding="utf-8") as settings:
+        settings.write("check = { timeout_s = 1 }\n")
+
+    async def is_reloaded() -> bool:
+        return bool((await status(cluster.ports)).get("reloads"))
+
+    await ask_until(is_reloaded, FOLLOWED_WITHIN_S, "the shorter timeout to be applied")
+    async with load_of(cluster, RATE_FOR_ONE) as load:
         begin = asyncio.get_running_loop().time()
+        await cluster.pause(paused)
 
         async def is_out() -> bool:
             return paused.address not in {server.address for server in await servers(cluster.ports) if server.is_up}

@@ -59,10 +59,11 @@ async def until_served(cluster: ContainerCluster, number: int, ports: Ports | No
 
 
 async def last_lines(cluster: ContainerCluster) -> str:
-    """Return each container with the end of its log, without the requests."""
+    """Return each container with the end of its log, without the requests and the calls of an absent collector."""
     lines = []
     for container in await cluster.containers():
-        logged = [line for line in (await cluster.output_of(container)).splitlines() if "GET" not in line]
+        output = await cluster.output_of(container)
+        logged = [line for line in output.splitlines() if "GET" not in line and "omrelp" not in line]
         lines += [str(container), *logged[-40:]]
     return "\n".join(lines)
 
@@ -76,9 +77,9 @@ async def traffic(cluster: ContainerCluster) -> AsyncIterator[Load]:
 
 
 @asynccontextmanager
-async def load_of(cluster: ContainerCluster) -> AsyncIterator[Load]:
+async def load_of(cluster: ContainerCluster, rate: float = RATE) -> AsyncIterator[Load]:
     """Send requests meanwhile, each with another path; failed requests are allowed."""
-    plan = LoadPlan(HOST, cluster.ports.http, path="/?n={number}", rate=RATE, timeout_s=PATIENT_S, longest_s=200.0)
+    plan = LoadPlan(HOST, cluster.ports.http, path="/?n={number}", rate=rate, timeout_s=PATIENT_S, longest_s=200.0)
     async with load_in_a_task(plan) as load:
         await asyncio.sleep(0.5)
         yield load
