@@ -26,7 +26,7 @@ TREE: Final = Path(__file__).resolve().parents[1]
 DIST: Final = TREE / "dist"
 ROSTERD: Final = ("LICENSE", "README.md", "daemon", "docs", "haproxy", "pyproject.toml", "setup.cfg")
 """What the Debian packages are made from, besides the wheel. debhelper would run a setup.py."""
-WHEEL_SOURCES: Final = (*ROSTERD, ".dockerignore", "compose", "requirements", "setup.py")
+WHEEL_SOURCES: Final = (*ROSTERD, ".dockerignore", "CHANGELOG.md", "compose", "requirements", "setup.py")
 
 BUILD: Final = "import sys; from setuptools import build_meta; print(getattr(build_meta, sys.argv[1])(sys.argv[2]))"
 BUILD_S: Final = 300.0

@@ -238,7 +238,7 @@ def test_front_job_and_data_with_a_route_keep_their_roles(lab: Lab, web: Host) -
     assert "deploy store" in rosterctl("deploy", 2)
     rosterctl("deploy store")
     with lab.stranger.traffic(web.address, "store/", rate=5) as responses:
-        assert "jobs again: job" in rosterctl("rollback")
+        assert "[repeated-job]" in rosterctl("rollback")
     assert (failed(responses), {response.body.split()[0] for response in responses}) == ([], {"2"})
 
 
