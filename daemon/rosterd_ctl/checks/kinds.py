@@ -56,6 +56,8 @@ class Check(Enum):
     exit code, and a rollback must not be refused for what has run before.
     """
 
+    levels: dict[Command, Level | None]
+
     # Storage
     MISSING_DATA = "missing-data", REFUSE, REFUSE, REFUSE, _MOUNTS
     CHANGED_MOUNT = "changed-mount", REFUSE, REFUSE, REFUSE, _MOUNTS
@@ -165,11 +167,7 @@ class Check(Enum):
         self, public_id: str, deploy: Level | None, rollback: Level | None, restart: Level | None, page: str = ""
     ) -> None:
         self.id = public_id
-        self.levels: dict[Command, Level | None] = {
-            Command.DEPLOY: deploy,
-            Command.ROLLBACK: rollback,
-            Command.RESTART: restart,
-        }
+        self.levels = {Command.DEPLOY: deploy, Command.ROLLBACK: rollback, Command.RESTART: restart}
         self.page = page
 
     @property
