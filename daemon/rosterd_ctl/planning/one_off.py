@@ -97,12 +97,25 @@ class OneOff:
         document = self.definitions.document(self.host, self.release)
         definition = _without(document["services"][self.service.name], _REPLICA_KEYS)
         definition["healthcheck"] = {"disable": True}
+        definition["volumes"] = [self._without_copy(use, document["volumes"]) for use in definition["volumes"]]
         if "deploy" in definition:
             definition["deploy"] = _without(definition["deploy"], _REPLICA_DEPLOY_KEYS)
         if "networks" in definition:
             networks = definition["networks"].items()
             definition["networks"] = {key: _without(network or {}, _ENDPOINT_KEYS) for key, network in networks}
         return document | {"services": {self.service.name: self._with_containers_for_services(definition)}}
+
+    def _without_copy(self, use: Document, volumes: Document) -> Document:
+        """Return a mount that leaves its volume as it is, if a container of the project has that volume.
+
+        Otherwise Docker gives an empty volume the owner of the image's folder, which is often root.
+        """
+        if use.get("type") != "volume" or "source" not in use:
+            return use
+        name = volumes[use["source"]]["name"]
+        if not any(mount.source == name for container in self.host.containers for mount in container.mounts.values()):
+            return use
+        return use | {"volume": use["volume"] | {"nocopy": True}}
 
     def _with_containers_for_services(self, definition: Document) -> Document:
         """Return a definition that names containers wherever it has named other services."""

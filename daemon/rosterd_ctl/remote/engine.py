@@ -32,6 +32,7 @@ from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.conversation import Conversation, Program
 from rosterd_ctl.remote.execs import STDOUT, Exec, Settings
 from rosterd_ctl.remote.logins import Logins
+from rosterd_ctl.remote.ssh import JOIN_DOCKER_GROUP
 from rosterd_node.hosts.containers import PROXY_VARIABLES
 
 _CONNECTION_ERRORS: Final = (RequestException, HTTPError, ConnectionError, TimeoutError)
@@ -277,6 +278,8 @@ def connect_with(url: str, environ: Mapping[str, str]) -> Iterator[Engine]:
     try:
         api = _Client(url, environ)
     except DockerException as error:
+        if is_socket and any(isinstance(cause, PermissionError) for cause in log.causes(error)):
+            raise Refused(f"your user may not use Docker at {environ['DOCKER_HOST']}\n{JOIN_DOCKER_GROUP}") from None
         remedy = f"see that {docker_on(url, 'ps')} works"
         raise Refused(f"Docker does not respond at {_title(url)}: {remedy} ({error})") from None
     if not is_socket:  # a firewall may forget an idle connection

@@ -17,7 +17,7 @@ from docker.errors import APIError
 from docker.types import Mount
 
 from rosterd_ctl.errors import CtlError, Refused
-from rosterd_ctl.hints import rosterctl
+from rosterd_ctl.hints import docker_on, rosterctl
 from rosterd_ctl.jobs import in_parallel
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote import storage
@@ -39,6 +39,8 @@ from rosterd_node.lock import swap
 
 AGENT: Final = "rosterd-agent"
 BALANCER: Final = "rosterd-balancer"
+_NO_NETWORK_LEFT: Final = ("non-overlapping IPv4 address pool", "address pools have been fully subnetted")
+"""The words of older and of newer engines."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -80,12 +82,23 @@ class Host:
         try:
             self.engine.create(document, service, len(before) + count)
         except CtlError as error:
-            raise CtlError(f"on {self.name}, {error}") from None
+            raise CtlError(f"on {self.name}, {error}{self._remedy_for(str(error))}") from None
         new = [container for container in self.containers(document["name"], service) if container.id not in before]
         if len(new) != count:
             raise CtlError(f"Compose has created {len(new)} of {count} containers of {service} on {self.name}")
         storage.give_volumes(self.engine, self.image, document, new)
         return new
+
+    def _remedy_for(self, error: str) -> str:
+        """Return a further line for an error of Compose whose own words name no remedy."""
+        if not any(words in error for words in _NO_NETWORK_LEFT):
+            return ""
+        # `docker network prune` would also take the networks of stopped containers, which then cannot start.
+        return (
+            f"\nDocker on {self.name} has no addresses left for a further network. Take down a project or a preview "
+            f"that is no longer needed; {docker_on(self.url, 'network', 'ls')} lists their networks. "
+            "Or set default-address-pools in /etc/docker/daemon.json there, and restart Docker"
+        )
 
     def remove(self, container: str) -> None:
         """Stop and remove a container of the project. Its volumes stay, and under the lock the end of its log."""

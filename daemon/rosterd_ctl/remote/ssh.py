@@ -21,6 +21,10 @@ from rosterd_ctl.jobs import starting
 
 ENGINE_SOCKET: Final = "/var/run/docker.sock"
 CONNECT_S: Final = 15
+JOIN_DOCKER_GROUP: Final = (
+    "As that user, run `sudo usermod -aG docker $USER` on that machine. "
+    "The group counts from the next login, and gives the rights of root"
+)
 
 _OPTIONS: Final = (
     "-T",
@@ -34,6 +38,8 @@ _AS_MASTER: Final = ("-f", "-N", "-oControlMaster=yes", "-oControlPersist=10")
 _AS_RELAY: Final = ("-oControlMaster=no", "-oBatchMode=yes", "-oClearAllForwardings=yes")
 """If sshd refuses the master a further session, `ssh` logs in by itself, as it always does for `docker -H`."""
 _SSH_HAS_FAILED: Final = 255
+_SOCKET_IS_CLOSED: Final = "connect: permission denied"
+"""The words of Docker's client. A key that sshd refuses gives "Permission denied (publickey)"."""
 
 _IF_LOST: Final = (
     "Check that host, and how its name is spelt. "
@@ -101,6 +107,8 @@ class Login:
         if _responds(self._relayed):
             return self._relayed
         cause = self._relay_error or "`docker system dial-stdio` does not lead to an engine"
+        if _SOCKET_IS_CLOSED in cause:
+            raise Refused(f"the ssh user of {self._url} may not use Docker ({cause})\n{JOIN_DOCKER_GROUP}")
         raise Refused(f"Docker does not respond at {self._url} ({cause}): see that `docker -H {self._url} ps` works")
 
     def _log_out(self) -> None:

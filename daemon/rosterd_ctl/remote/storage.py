@@ -84,10 +84,13 @@ def give_volumes(engine: Engine, image: str, document: Document, created: Sequen
     """Give the project's empty volumes of these new containers to the users who write them.
 
     That cannot be done earlier: with each new container, Docker gives an empty volume the owner of the image's folder.
+    The containers that run stay writers: an undo returns to them, or they belong to another project.
     """
     for volume, writers in _writers_by_volume(document, created).items():
         users = {name: _user_name(engine, document["services"][name]) for name in writers}
-        if not any(users.values()) or not _is_own_volume(engine, volume, document["name"]):
+        running = _running_writers(engine, volume)
+        projects = {document["name"], *(writer["Config"]["Labels"][PROJECT] for writer in running)}
+        if not (running or any(users.values())) or not _is_own_volume(engine, volume, projects):
             continue
         found = read_source(engine, image, volume)
         if not found or not found.is_empty_folder:
@@ -97,12 +100,24 @@ def give_volumes(engine: Engine, image: str, document: Document, created: Sequen
             for name, user in users.items()
             if user is not None
         }
-        if not found.is_unused and not any(found.is_closed_to(uid) for uid, _ in owners):
+        everyone = owners | {ids_of_user(engine, writer["Image"], writer["Config"]["User"]) for writer in running}
+        if not found.is_unused and not any(found.is_closed_to(uid) for uid, _ in everyone):
             continue
         # On the host, only root can enter Docker's folder.
-        mode = 0o777 if len({uid for uid, _ in owners}) > 1 else 0o755
+        mode = 0o777 if len({uid for uid, _ in everyone}) > 1 else 0o755
         with engine.mounted(image, volume, _TARGET) as window:
-            _put_folder(engine, window, "/", _TARGET, max(owners), mode)
+            _put_folder(engine, window, "/", _TARGET, max(owners or everyone), mode)
+
+
+def _running_writers(engine: Engine, volume: str) -> list[Document]:
+    """Return the running containers of any project that may write a volume, and that name a user."""
+    writers = []
+    for listed in engine.api.containers(all=False, filters={"volume": volume, "label": [PROJECT]}):
+        if any(mount.get("Name") == volume and mount["RW"] for mount in listed["Mounts"]):
+            inspected = engine.container(listed["Id"])
+            if inspected and inspected["Config"].get("User"):
+                writers.append(inspected)
+    return writers
 
 
 def _writers_by_volume(document: Document, containers: Sequence[Container]) -> dict[str, set[str]]:
@@ -128,9 +143,9 @@ def _user_name(engine: Engine, service: Document) -> str | None:
     return str(service.get("user") or (image["Config"] or {}).get("User", ""))
 
 
-def _is_own_volume(engine: Engine, name: str, project: str) -> bool:
-    """Return whether a volume was created for the project, and is no other name for a folder or a share."""
+def _is_own_volume(engine: Engine, name: str, projects: set[str]) -> bool:
+    """Return whether a volume was created for one of these projects, and is no other name for a folder or a share."""
     volume = engine.api.inspect_volume(name)
     if volume["Driver"] != "local" or volume["Options"]:
         return False
-    return (volume["Labels"] or {}).get(PROJECT) == project or bool(_ANONYMOUS.fullmatch(name))
+    return (volume["Labels"] or {}).get(PROJECT) in projects or bool(_ANONYMOUS.fullmatch(name))

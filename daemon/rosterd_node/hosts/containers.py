@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 AGENT = "rosterd-agent"
 REGISTRAR = "rosterd-registrar"
 BALANCER = "rosterd-balancer"
+STATE_VOLUME = "rosterd-state"
 HOST_VOLUME = "rosterd-host"
 DEFINITION = "org.rosterd.definition"
 """A label with the `digest` of what a container was made from."""
@@ -24,7 +25,7 @@ PROXY_VARIABLES = ("HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "ALL_PROXY", "NO_PR
 """Docker's client gives them to the containers that it creates, also in lower case."""
 
 _CLUSTER = f"{HOST_VOLUME}:{config.VOLUME}"
-_STATE = "rosterd-state:/var/lib/rosterd"
+_STATE = f"{STATE_VOLUME}:/var/lib/rosterd"
 _AGENT_SOCKET = f"rosterd-socket:{config.SOCKET.parent}"
 _DOCKER_SOCKET = "/var/run/docker.sock:/var/run/docker.sock"
 _READABLE_LOG = {"Type": "json-file"}

@@ -24,9 +24,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import docker
-from docker.errors import APIError, DockerException
+from docker.errors import APIError, DockerException, NotFound
 
 from rosterd_node import advice, healthy, setups
+from rosterd_node.container import STORED_CONFIGS
 from rosterd_node.hosts import config, containers, setup
 from rosterd_node.hosts.address_note import last_used
 from rosterd_node.hosts.config import HostConfig, HostError
@@ -62,6 +63,7 @@ class Lifecycle:
         with _as_rosterd():
             setup.init(self._options.name, self._options.address, self._options.settings)
         with self._undone_on_failure():
+            self._forget_stored_config()
             self._start()
 
     def join(self) -> None:
@@ -69,6 +71,7 @@ class Lifecycle:
             account_key = setup.join(self._options.name, self._options.address, self._options.settings)
         with self._undone_on_failure():
             if account_key:
+                self._forget_stored_config()
                 self._with_volumes(f"rosterd acme import-key <{INPUT}", account_key.encode())
             self._start(has_joined=True)
 
@@ -148,6 +151,14 @@ class Lifecycle:
         self._warn_of_stale_ports(host)
         if host.settings and ipv6 != "absent":
             self._explain_ipv6()
+
+    def _forget_stored_config(self) -> None:
+        """Remove what HAProxy would start from after a failed start or `leave`. It has the old ports and servers."""
+        try:
+            self._runner.api.inspect_volume(containers.STATE_VOLUME)
+        except NotFound:
+            return
+        self._with_volumes(f"cd /var/lib/rosterd && rm -f {' '.join(STORED_CONFIGS)}", b"")
 
     def _is_balancer_stranded(self) -> bool:
         """Return whether the balancer's address is gone. It then has no servers to hand over."""

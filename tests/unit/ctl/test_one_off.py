@@ -80,6 +80,13 @@ def test_one_off_has_no_alias_or_fixed_address(world):
     assert run(world, "worker").document()["services"]["worker"]["networks"] == {"default": {}}
 
 
+def test_one_off_leaves_the_owner_of_a_volume_in_use(world):
+    world.services["web"]["volumes"] = [volume("media", "/media")]
+    world.deploy()
+    (mount,) = run(world, "web").document()["services"]["web"]["volumes"]
+    assert mount["volume"] == {"nocopy": True}
+
+
 def test_run_is_refused_where_it_could_harm_or_miss_the_data(world):
     world.services["worker"]["volumes"] = [volume("media", "/media")]
     with pytest.raises(Refused, match="rosterctl deploy"):
