@@ -9,6 +9,7 @@ from __future__ import annotations
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Self
 
@@ -16,6 +17,7 @@ from testbed.loopback import free_address
 from testbed.serf_agent import AgentFailed, SerfAgent
 from tools.bench.children import WEB_PORT, WebFarm
 from tools.bench.waiting import until
+from tools.bench.watcher import SerfQuestions
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -53,6 +55,11 @@ class Node:
     def wait_joined(self) -> None:
         """Wait until the agent has completed its join. Serf loses a leave that is sent earlier."""
         until(self.agent.has_joined, f"{self.name} to have joined")
+
+    def wait_announced(self) -> None:
+        """Wait until the agent has gossiped its join. A leave would queue behind that, and is cut after 3 s."""
+        with closing(SerfQuestions(self.agent.rpc_address)) as questions:
+            until(lambda: questions.ask("stats")[b"serf"][b"intent_queue"] == b"0", f"{self.name} to gossip its join")
 
     def leave(self) -> None:
         """Ask the agent to leave, and return at once. The web server stops later by itself."""

@@ -3,12 +3,16 @@
 The time of a join starts just before the start of the agent, and that of a leave when SIGINT is sent. The balancer gets
 1,000 requests a second, so the time of the first response is accurate to about 4 ms: each of the four servers gets
 every fourth request. The other agents serve nothing and only make the cluster larger.
+
+Gossip can miss an agent, which then shows a node that has left as failed. No contender causes that, so such a trial is
+repeated, and counted in `lost_leaves`.
 """
 
 from __future__ import annotations
 
 import time
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING
 
 from tools.bench.children import Traffic
@@ -50,21 +54,36 @@ class _Visit:
     leaving: float
 
 
-def _visit(contender: Contender, cluster: Cluster, traffic: Traffic) -> _Visit:
+def _visit(contender: Contender, cluster: Cluster, traffic: Traffic) -> _Visit | None:
+    """Let a node join and leave. Return None if the balancer's agent has taken the leave for a crash."""
     node = cluster.node()
     node.start()
     first = until(lambda: traffic.first_answer(node.address), f"the first answer of {node.name}", _LONGEST_S)
     visible = until(lambda: contender.watcher.seen(node.name, "alive"), f"{node.name} in the table")
     node.wait_joined()
+    node.wait_announced()
     time.sleep(_SETTLE_S)
     node.leave()
-    leaving = until(
-        lambda: contender.watcher.seen(node.name, "leaving") or contender.watcher.seen(node.name, "left"),
-        f"{node.name} to be seen leaving",
-    )
+    seen = partial(contender.watcher.seen, node.name)
+    until(lambda: seen("leaving") or seen("left") or seen("failed"), f"{node.name} to be seen leaving")
+    leaving = seen("leaving") or seen("left")
     until(lambda: _quiet_for(traffic, node) > _QUIET_S, f"the last request to {node.name}", _LONGEST_S)
     node.wait_gone()
-    return _Visit(node, visible, first, leaving)
+    return _Visit(node, visible, first, leaving) if leaving else None
+
+
+def _visits(contender: Contender, cluster: Cluster, traffic: Traffic, trials: int) -> tuple[list[_Visit], int]:
+    """Return the whole visits, and the number of those whose leave was lost."""
+    visits: list[_Visit] = []
+    lost = 0
+    while len(visits) < trials:
+        if lost > trials:
+            raise RuntimeError(f"the agent of {contender.name} has taken {lost} leaves for crashes")
+        if visit := _visit(contender, cluster, traffic):
+            visits.append(visit)
+        else:
+            lost += 1
+    return visits, lost
 
 
 def _quiet_for(traffic: Traffic, node: Node) -> float:
@@ -73,7 +92,7 @@ def _quiet_for(traffic: Traffic, node: Node) -> float:
 
 def _measure(bench: Bench, contender: Contender, cluster: Cluster, trials: int) -> tuple[Figures, Figures]:
     with Traffic(contender.target, PROBE_RATE) as traffic:
-        visits = [_visit(contender, cluster, traffic) for _ in range(trials)]
+        visits, lost = _visits(contender, cluster, traffic, trials)
     # The times are read again at the end, because a reused slot may send requests to a node that left long ago.
     last = [traffic.last_request(visit.node.address) or visit.first for visit in visits]
     log_failures(bench, traffic.samples)
@@ -89,7 +108,7 @@ def _measure(bench: Bench, contender: Contender, cluster: Cluster, trials: int) 
         **spread([end - visit.node.left_at for end, visit in zip(last, visits, strict=True)], 0.5, 0.95),
         **spread(after, 0.5, 0.99, prefix="visible_"),
     }
-    return {**join, **requests, "trials": trials}, {**leave, **requests, "trials": trials}
+    return {**join, **requests, "trials": trials}, {**leave, **requests, "trials": trials, "lost_leaves": lost}
 
 
 def run(bench: Bench, contender_type: type[Contender]) -> Results:
