@@ -13,9 +13,9 @@ ROSTERCTL = f"{sys.executable} -m rosterd_ctl"
 
 
 class Workstation:
-    def __init__(self, lab: Lab, images: dict[str, str], **options: bool) -> None:
+    def __init__(self, lab: Lab, images: dict[str, str], name: str = "laptop", **options: bool) -> None:
         self._lab = lab
-        self.host = lab.add("laptop", images, **options)
+        self.host = lab.add(name, images, **options)
         self.home, self._tools = self.host.home, self.host.folder / "tools"
         self._tools.mkdir()
         run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(self._tools / "key"))

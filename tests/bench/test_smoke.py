@@ -5,12 +5,21 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 from itertools import pairwise
 from pathlib import Path
 
+import pytest
+
+from rosterd import __version__
 from testbed.loopback import free_address
+from testbed.serf_agent import SerfAgent
+from tests.compat.releases import NINTH
 from tools.bench.children import Traffic, WebFarm, wait_for_answers
+from tools.bench.contenders.rosterd import Rosterd
 from tools.bench.samples import Outcome
+from tools.bench.scenarios import membership
+from tools.bench.scenarios.scenario import Bench
 from tools.bench.waiting import until
 
 TREE = Path(__file__).parents[2]
@@ -72,6 +81,29 @@ def test_report_has_all_scenarios_with_plausible_figures(tmp_path: Path) -> None
     assert set(results["join_5"]["static"]) == {"not_measured"}
     assert set(results) == {"about", "join_5", "join_50"}
     assert processes_of(bench.pid) == set()
+
+
+def test_release_is_measured_beside_the_tree_with_its_own_code(tmp_path: Path) -> None:
+    report = tmp_path / "report.json"
+    bench = start(report, SCENARIO="idle", BENCH_RELEASE=NINTH)
+    output, _ = bench.communicate(timeout=WITHIN_S)
+    assert bench.returncode == 0, output
+    results = json.loads(report.read_text(encoding="utf-8"))["idle"]
+    versions = {name: figures["version"] for name, figures in results.items()}
+    assert versions == {"rosterd": __version__, f"rosterd 0.8.0 ({NINTH})": "0.8.0"}
+
+
+def test_trial_is_repeated_if_its_leave_is_lost(monkeypatch: pytest.MonkeyPatch) -> None:
+    """To the balancer's agent, a leave that never arrives is the same as a kill."""
+
+    def kill_once(agent: SerfAgent) -> None:
+        monkeypatch.undo()
+        agent.kill()
+
+    monkeypatch.setattr(SerfAgent, "interrupt", kill_once)
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        figures = membership.run(Bench(Path(folder), quick=True, log=print), Rosterd)["leave_5"]
+    assert (figures["trials"], figures["lost_leaves"]) == (2, 1)
 
 
 def test_interrupted_run_leaves_no_process_behind(tmp_path: Path) -> None:

@@ -17,12 +17,12 @@ from pathlib import Path
 import docker
 
 from testbed.containers.lab import open_lab
+from testbed.containers.released import images_of, rosterctl_of
 from testbed.polling import until
 from tests.compat.frozen_engine import CHECKOUT, FROZEN, HISTORY
 from tests.compat.releases import install
 from tests.e2e.laptop import Checkout, Laptop
 from tests.e2e.readme import until_served, usual_images
-from tests.e2e.released import images_of, rosterctl_of
 
 # The modules in these programs are those of 0.8.0.
 READ_PROJECT = """

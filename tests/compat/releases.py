@@ -1,15 +1,10 @@
 """The releases, installed from the git history, and balancers that run them with their own shipped files."""
 
-import importlib.metadata
 import json
-import os
-import re
 import shutil
 import socket
-import subprocess
 import sys
 import tempfile
-from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
@@ -18,10 +13,10 @@ from rosterd import compat
 from testbed.balancer import ADMIN_PORT, STATS_PORT, Balancer, Daemon, WebNode
 from testbed.haproxy_process import BINARY
 from testbed.loopback import RPC_PORT, free_address
+from testbed.releases import PRESENT, TREE, Release, install, output_of  # noqa: F401  the tests take them from here
 from testbed.serf_agent import SerfAgent
 from testbed.web_server import WebServer
 
-TREE = Path(__file__).resolve().parents[2]
 INTERFACES = Path(__file__).with_name("interfaces")
 FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = "0660f2d", "ed62265e", "3ddf5945", "d485f113", "d85450d5", "ffc7c621"
 SEVENTH, EIGHTH, NINTH = "6f6d7b23", "355c8bc4", "93adad50"
@@ -40,75 +35,10 @@ def sparing(commits):
 
 
 RUNTIME_PORT = 9999
-WITHIN_S = 300
 
 
 def recorded(commit):
     return set((INTERFACES / f"{commit}.txt").read_text(encoding="utf-8").splitlines())
-
-
-def output_of(*command, **options):
-    done = subprocess.run(command, capture_output=True, text=True, timeout=WITHIN_S, check=False, **options)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
-
-
-@dataclass(frozen=True)
-class Release:
-    """A source tree and its command; without `program` it is the present one."""
-
-    tree: Path
-    program: tuple[str, ...] = ()
-    site: Path | None = None
-
-    @property
-    def version(self):
-        return re.search('__version__ = "(.*)"', (self.tree / "daemon" / "rosterd" / "__init__.py").read_text())[1]
-
-    @property
-    def handler(self):
-        """The program that sets the state of a web node."""
-        (found,) = (*self.tree.glob("haproxy/node/state_handler.py"), *self.tree.glob("compose/node/state_handler.py"))
-        return found
-
-    @property
-    def environ(self):
-        """With these variables, Python finds the release's packages."""
-        path = os.pathsep.join(str(each) for each in (self.tree / "daemon", self.tree, self.site) if each)
-        return os.environ | {"PYTHONPATH": path}
-
-    def python(self, *arguments):
-        """Run Python with the release's packages, and return its output."""
-        return output_of(sys.executable, *arguments, cwd=self.tree, env=self.environ)
-
-
-PRESENT = Release(TREE)
-
-
-def install(commit, directory):
-    """Install a release with its locked dependencies; those that this environment has in that version are shared."""
-    tree, site, program = directory / "tree", directory / "site", directory / "bin" / "rosterd"
-    for each in (tree, site, program.parent, directory / "share"):
-        each.mkdir(parents=True)
-    # With the modes of a checkout, its images share the build cache of today's.
-    output_of("git", "-C", TREE, "-c", "tar.umask=user", "archive", "--output", directory / "tree.tar", commit)
-    output_of("tar", "-xf", directory / "tree.tar", "-C", tree, "--exclude=tests")
-    (directory / "share" / "rosterd").symlink_to(tree / "haproxy")
-    lock = (tree / "requirements" / "balancer.lock").read_text(encoding="utf-8")
-    present = {(re.sub("[-_.]+", "-", each.name.lower()), each.version) for each in importlib.metadata.distributions()}
-    pins = re.finditer(r"^([a-z0-9-]+)\S*==(\S+)(?:.*\\\n)*.*\n", lock, re.MULTILINE)
-    if missing := "".join(pin[0] for pin in pins if pin.groups() not in present):
-        (directory / "missing.lock").write_text(missing, encoding="utf-8")
-        output_of(
-            *(sys.executable, "-m", "pip", "install", "--require-hashes", "--only-binary", ":all:", "--no-deps"),
-            *("--target", site, "-r", directory / "missing.lock"),
-        )
-    path = [str(tree / "daemon"), str(site)]
-    program.write_text(
-        f"#!{sys.executable}\nimport sys\nsys.path[:0] = {path}\nfrom rosterd.__main__ import main\nmain()\n"
-    )
-    program.chmod(0o755)
-    return Release(tree, (str(program),), site)
 
 
 class AnyDaemon(Daemon):

@@ -4,11 +4,11 @@ import pytest
 
 from testbed.containers.lab import needs_lab
 from testbed.containers.quick_start import failed
+from testbed.containers.released import images_of, rosterctl_of
 from testbed.polling import until
 from tests.compat.releases import install
 from tests.e2e.laptop import Checkout, Laptop
 from tests.e2e.readme import until_served, usual_images
-from tests.e2e.released import images_of, rosterctl_of
 
 pytestmark = [needs_lab, pytest.mark.minutes, pytest.mark.release]
 

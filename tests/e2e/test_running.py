@@ -12,11 +12,11 @@ import pytest
 from compose import HOME
 from testbed.containers.lab import needs_lab
 from testbed.containers.quick_start import failed
+from testbed.containers.released import images_of
 from testbed.markdown import Page
 from testbed.polling import until
 from tests.compat.releases import install
 from tests.e2e.own_config import BALANCER, EXAMPLE, TEMPLATE, Folder, Site
-from tests.e2e.released import images_of
 from tests.e2e.web_machines import APP_PORT, WebMachine, websocket
 from tests.support.documented import RUNNING
 

@@ -9,12 +9,12 @@ import pytest
 
 from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab, needs_lab
+from testbed.containers.released import images_of, rosterctl_of
 from testbed.containers.workstation import ROSTERCTL
 from testbed.polling import until
 from tests.compat.releases import SEVENTH, install
 from tests.e2e.journal import listed_snapshots
 from tests.e2e.readme import usual_images, write_project
-from tests.e2e.released import images_of, rosterctl_of
 
 pytestmark = [needs_lab, pytest.mark.release, pytest.mark.stored_data]
 

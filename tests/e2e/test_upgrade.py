@@ -12,12 +12,12 @@ from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab, needs_lab
 from testbed.containers.lasting import lasting_connections, start_lasting_app
 from testbed.containers.quick_start import failed
+from testbed.containers.released import images_of, rosterctl_of
 from testbed.polling import until
 from tests.compat.releases import EIGHTH, NINTH, SEVENTH, SIXTH, Release, install, sparing
 from tests.e2e.journal import journal_site, listed_snapshots, read_journal, write_journal
 from tests.e2e.laptop import Checkout, Laptop
 from tests.e2e.readme import rosterd, running_balancers, until_served, usual_images, write_project
-from tests.e2e.released import images_of, rosterctl_of
 
 pytestmark = [needs_lab, pytest.mark.minutes]
 

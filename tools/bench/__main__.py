@@ -10,11 +10,12 @@ import os
 import platform
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 import time
 import traceback
-from itertools import groupby
+from itertools import chain, groupby
 from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
@@ -53,7 +54,9 @@ def main(console: Console) -> int:
             dict.fromkeys(word for scenario in SCENARIOS for word in scenario.words),
             dict.fromkeys(name for scenario in SCENARIOS for name in scenario.runs),
             ON_REQUEST,
+            [scenario.words[0] for scenario in SCENARIOS if scenario.takes_releases],
         )
+        require_commits(options)
     except WrongUsage as error:
         console.print(f"bench: {error}", highlight=False)
         return 2
@@ -67,7 +70,7 @@ def main(console: Console) -> int:
 
     begin = time.monotonic()
     try:
-        run_all(options, Bench(directory, options.quick, log, options.rate), report, console)
+        run_all(options, Bench(directory, options.quick, log, options.rate, options.releases), report, console)
     except KeyboardInterrupt:
         console.print("bench: interrupted; what was measured until then:")
         return 130
@@ -82,6 +85,14 @@ def main(console: Console) -> int:
     return int(any(is_broken(figures) for contenders in report.values() for figures in contenders.values()))
 
 
+def require_commits(options: Options) -> None:
+    """Raise WrongUsage if the clone lacks a release, so that a long run does not fail in its middle."""
+    for commit in chain.from_iterable(options.releases.values()):
+        command = ["git", "cat-file", "-e", f"{commit}^{{commit}}"]
+        if subprocess.run(command, capture_output=True, check=False).returncode:
+            raise WrongUsage(f"BENCH_RELEASE={commit}: no such commit here; tests/compat/releases.py has the releases")
+
+
 def run_all(options: Options, bench: Bench, report: Report, console: Console) -> None:
     """Run each chosen scenario with each chosen contender. The report's file is written after each run."""
     for all_words, scenarios in groupby(SCENARIOS, attrgetter("words")):
@@ -92,9 +103,10 @@ def run_all(options: Options, bench: Bench, report: Report, console: Console) ->
         for scenario in scenarios:
             for contender in filter(options.contenders.__contains__, scenario.runs):
                 console.print(f"{time.strftime('%X')} [bold]{', '.join(scenario.results)}[/bold]: {contender}")
-                for name, figures in measured(bench, scenario, contender).items():
+                for key, figures in measured(bench, scenario, contender).items():
+                    name, _, version = key.partition("/")
                     if name.partition("_")[0] in words:
-                        report.setdefault(name, {})[contender] = figures
+                        report.setdefault(name, {})[version or contender] = figures
                 save(options, report)
         conditions = before | speed("after") | {"took_s": round(time.monotonic() - begin)}
         report[ABOUT] |= dict.fromkeys((f"{SPEED}{word}" for word in sorted(words)), conditions)
@@ -104,8 +116,9 @@ def measured(bench: Bench, scenario: Scenario, contender: str) -> dict[str, Figu
     """Run a scenario with a contender. If it is not possible, fails or takes too long, the result has the reason."""
     reason = scenario.without.get(contender)
     if not reason:
+        versions = 1 + len(bench.releases.get(scenario.words[0], ()))
         try:
-            with time_limit(scenario.limit_s):
+            with time_limit(versions * scenario.limit_s):
                 return scenario.runs[contender](bench)
         except OutOfTime as error:
             bench.log(traceback.format_exc())

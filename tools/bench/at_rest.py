@@ -17,7 +17,7 @@ from tools.bench.waiting import until
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-_SETTLE_S = 6
+SETTLE_S = 6
 """The first full poll after a start reads every server again, and must not count as idle use."""
 
 
@@ -25,7 +25,7 @@ def idle(place: Place) -> tuple[float, Figures]:
     """Return the share of a core that the idle daemon uses, and the figures of the idle balancer."""
     process, span = psutil.Process(place.cluster.daemon.pid), place.bench.of(7, 1)
     proxies = [psutil.Process(pid) for pid in place.cluster.haproxy.workers()]
-    time.sleep(place.bench.of(_SETTLE_S, 0))
+    time.sleep(place.bench.of(SETTLE_S, 0))
     place.settle()
 
     def read() -> tuple[float, int, float]:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from rich.box import SIMPLE
 from rich.table import Table
 
-from tools.bench.report import Cell, Report, shown
+from tools.bench.report import Cell, Report, releases_among, shown
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -84,10 +84,23 @@ GOALS: Final = (
     Goal("failed requests in an upgrade, with slow responses and WebSockets", Cell("containers", "upgrade_failed"), 0),
 )
 
+_BESIDE_RELEASES: Final = (
+    ("a deploy of a tiny change", Cell("deploy", "p50_s"), 1.0),
+    ("idle CPU use with 10,000 members", Cell("idle", "cpu_percent"), 1.1),
+)
+
+
+def _goals_of(report: Report) -> Iterator[Goal]:
+    """Yield the standing goals, and those beside each earlier release that the run has measured."""
+    yield from GOALS
+    for work, ours, limit in _BESIDE_RELEASES:
+        for release in releases_among(report.get(ours.scenario, {})):
+            yield _beside_peers(work, ours, limit, release)
+
 
 def goal_rows(report: Report) -> Iterator[tuple[str, ...]]:
     """Yield a row for each goal whose scenario was run: the work, both figures, their ratio, the goal, the verdict."""
-    for goal in GOALS:
+    for goal in _goals_of(report):
         if goal.ours.contender not in report.get(goal.ours.scenario, {}):
             continue
         figure, outcome = goal.ours.figure, goal.outcome(report)

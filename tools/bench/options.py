@@ -7,16 +7,19 @@
 | `BENCH_REPORT` | a file for the figures as JSON |
 | `BENCH_QUICK` | `1` for a smoke run: a few seconds each, figures that prove nothing |
 | `BENCH_RATE` | requests a second of `live`, instead of its default |
+| `BENCH_RELEASE` | commits to measure beside the tree, separated by commas; `deploy:COMMIT` is for one scenario |
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from tools.bench.report import OURS
+
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
+    from collections.abc import Collection, Mapping, Sequence
 
 _EARLIER_NAMES = {"cost": "scale"}
 
@@ -34,6 +37,7 @@ class Options:
     report: Path | None
     quick: bool
     rate: int | None = None
+    releases: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
 
 def options_of(
@@ -41,8 +45,11 @@ def options_of(
     scenarios: Collection[str],
     contenders: Collection[str],
     on_request: Collection[str] = (),
+    with_releases: Collection[str] = (),
 ) -> Options:
     """Read the options. `scenarios` and `contenders` are the valid names; those `on_request` are no default.
+
+    `with_releases` are the scenarios that can measure an earlier release.
 
     Raises:
         WrongUsage: a value is invalid. The text has the variable and the valid values.
@@ -54,13 +61,30 @@ def options_of(
     if rate and not (rate.isdecimal() and int(rate)):
         raise WrongUsage(f"BENCH_RATE={rate}: may be a number of requests a second, from 1")
     report = environ.get("BENCH_REPORT", "")
+    chosen_scenarios = _chosen(environ, "SCENARIO", scenarios, on_request)
+    chosen_contenders = _chosen(environ, "CONTENDER", contenders, on_request)
+    of_rosterd = chosen_scenarios if OURS in chosen_contenders else frozenset()
     return Options(
-        scenarios=_chosen(environ, "SCENARIO", scenarios, on_request),
-        contenders=_chosen(environ, "CONTENDER", contenders, on_request),
+        scenarios=chosen_scenarios,
+        contenders=chosen_contenders,
         report=Path(report) if report else None,
         quick=quick == "1",
         rate=int(rate) if rate else None,
+        releases=_releases(environ.get("BENCH_RELEASE", ""), with_releases, of_rosterd),
     )
+
+
+def _releases(given: str, possible: Collection[str], chosen: Collection[str]) -> dict[str, list[str]]:
+    """Return the commits for each scenario. Raises WrongUsage for a commit that nothing would measure."""
+    releases: dict[str, list[str]] = {}
+    for entry in given.replace(",", " ").split():
+        named, _, commit = entry.rpartition(":")
+        words = [word for word in possible if word in chosen and named in ("", word)]
+        if not words:
+            raise WrongUsage(f"BENCH_RELEASE={entry}: needs a run of {OURS} in the scenario {' or '.join(possible)}")
+        for word in words:
+            releases.setdefault(word, []).append(commit)
+    return releases
 
 
 def _chosen(

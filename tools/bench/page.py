@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from tools.bench.machine import ABOUT
-from tools.bench.report import Cell, Report, shown
+from tools.bench.report import OURS, Cell, Report, releases_among, shown
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -49,8 +49,10 @@ COMPARISONS: Final = (
         (
             ("release a build with a tiny change", "deploy", "p50_s"),
             ("the same with an image of 500 MB", "deploy", "large_p50_s"),
+            ("the same with an image of 50,000 files", "deploy", "many_files_p50_s"),
             ("a tiny change, built on the host", "deploy", "on_host_p50_s"),
             ("the same with an image of 500 MB", "deploy", "on_host_large_p50_s"),
+            ("the same with an image of 50,000 files", "deploy", "on_host_many_files_p50_s"),
             ("`status` (Compose: `ps`)", "deploy", "status_p50_s"),
             ("`ps`", "deploy", "ps_p50_s"),
             ("`logs`", "deploy", "logs_p50_s"),
@@ -130,7 +132,7 @@ COMPARISONS: Final = (
             ("the same if every change is a reload", "wave", "reload_p50_s"),
             ("500 leaves at once among 10,000", "scale_10000", "burst_leave_s"),
             ("a restart of the daemon with 10,000 members", "scale_10000", "restart_s"),
-            ("idle CPU use of the daemon with 10,000 members", "scale_10000", "idle_cpu_percent"),
+            ("idle CPU use of the daemon with 10,000 members", "idle", "cpu_percent"),
             ("memory of the daemon's main process with 10 members", "scale_10", "rss_mb"),
             ("the same with 10,000 members", "scale_10000", "rss_mb"),
             ("`rosterd status` with 10 members", "scale_10", "command_status_s"),
@@ -194,18 +196,20 @@ def markdown(report: Report) -> str:
 
 def _comparison(report: Report, rows: Sequence[tuple[str, str, str]]) -> list[str]:
     """Return a table with a column for each contender. The best value of a row is bold, unless all look alike."""
+    releases = releases_among(name for _, scenario, _ in rows for name in report.get(scenario, {}))
+    columns = {name: name for name in (OURS, *releases)} | _COLUMNS
     values = [
-        {name: value for name in _COLUMNS if (value := Cell(scenario, figure, name).of(report)) is not None}
+        {name: value for name in columns if (value := Cell(scenario, figure, name).of(report)) is not None}
         for _, scenario, figure in rows
     ]
-    names = [name for name in _COLUMNS if any(name in row for row in values)]
+    names = [name for name in columns if any(name in row for row in values)]
     lines = []
     for (words, _, figure), row in zip(rows, values, strict=True):
         texts = {name: shown(figure, value) for name, value in row.items()}
         best = shown(figure, min(row.values())) if len(set(texts.values())) > 1 else None
         cells = {name: f"**{text}**" if text == best else text for name, text in texts.items()}
         lines.append([words, *(cells.get(name, "") for name in names)])
-    return _table(["", *(_COLUMNS[name] for name in names)], lines)
+    return _table(["", *(columns[name] for name in names)], lines)
 
 
 def _throughput(report: Report) -> list[str]:

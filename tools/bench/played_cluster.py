@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from testbed.haproxy_process import BINARY, HAProxyProcess
 from testbed.loopback import free_address
+from testbed.releases import PRESENT, Release
 from tools.bench.children import WEB_PORT, WebFarm
 from tools.bench.contenders.rosterd import DaemonProcess
 from tools.bench.played_agent import PlayedAgent
@@ -48,6 +49,7 @@ def played_cluster(
     environ: Mapping[str, str] = MappingProxyType({}),
     prefix: tuple[str, ...] = (),
     binary: str = BINARY,
+    release: Release = PRESENT,
 ) -> Iterator[PlayedCluster]:
     """Create a cluster in a directory. HAProxy and the daemon are not started, but stopped at the end.
 
@@ -59,7 +61,7 @@ def played_cluster(
     with WebFarm() as farm, PlayedAgent(addresses) as agent:
         for address in addresses:
             farm.open(address)
-        daemon = DaemonProcess(directory, haproxy, agent.rpc_address, environ)
+        daemon = DaemonProcess(directory, haproxy, agent.rpc_address, environ, release)
         try:
             yield PlayedCluster(addresses, farm, agent, haproxy, daemon)
         finally:

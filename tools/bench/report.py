@@ -17,13 +17,15 @@ from tools.bench.figures import NOT_MEASURED, Figure, Figures, ratio
 from tools.bench.machine import ABOUT
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
     from rich.console import Console
 
 Report = dict[str, dict[str, Figures]]
 
 OURS = "rosterd"
+RELEASE_PREFIX = "rosterd "
+"""Begins the name of a contender that is an earlier release."""
 _UNITS = {"_mb": " MB", "_mib": " MiB", "_percent": " %", "_ms_": " ms", "_us": " µs", "_rps": ""}
 """Parts of names that mark a measurement, which may be stored as a whole number, and the unit to show."""
 _MAIN = ("p50_s", "p99_s")
@@ -50,6 +52,11 @@ def as_json(report: Mapping[str, Mapping[str, Figures]]) -> str:
 def scenarios_of(report: Mapping[str, Mapping[str, Figures]]) -> Iterator[tuple[str, Mapping[str, Figures]]]:
     """Yield the scenarios without the description of the machine."""
     return ((name, contenders) for name, contenders in report.items() if name != ABOUT)
+
+
+def releases_among(contenders: Iterable[str]) -> list[str]:
+    """Return the contenders that are earlier releases."""
+    return sorted({name for name in contenders if name.startswith(RELEASE_PREFIX)})
 
 
 def measured_in(contenders: Mapping[str, Figures]) -> dict[str, Figures]:

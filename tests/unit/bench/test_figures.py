@@ -242,6 +242,14 @@ class TestOptions:
         assert options_of({"BENCH_RATE": "500"}, ["live"], ["rosterd"]).rate == 500
         assert options_of({}, ["live"], ["rosterd"]).rate is None
 
+    def test_release_is_for_one_scenario_or_for_all_that_take_one(self) -> None:
+        names = (["join", "deploy", "idle"], ["rosterd", "nginx"], (), ["deploy", "idle"])
+        given = {"BENCH_RELEASE": "abc, idle:def"}
+        assert options_of(given, *names).releases == {"deploy": ["abc"], "idle": ["abc", "def"]}
+        for unmeasured in ({"SCENARIO": "deploy"}, {"CONTENDER": "nginx"}, {"BENCH_RELEASE": "join:abc"}):
+            with pytest.raises(WrongUsage, match="BENCH_RELEASE"):
+                options_of(given | unmeasured, *names)
+
     @pytest.mark.parametrize(
         ("given", "words"),
         [

@@ -58,6 +58,13 @@ def test_goals_of_a_partial_run_are_met_missed_or_not_measured():
     ]
 
 
+def test_earlier_release_gets_a_column_and_a_goal():
+    report = ABOUT | {"idle": {"rosterd": {"cpu_percent": 3.0}, "rosterd 0.7.0 (abc)": {"cpu_percent": 2.0}}}
+    assert "| rosterd | rosterd 0.7.0 (abc) |" in markdown(report)
+    assert "| 3.0 % | **2.0 %** |" in markdown(report)
+    assert [row[3:] for row in goal_rows(report)] == [("1.5", "at most 1.1 x", "MISSED")]
+
+
 def test_each_goal_and_row_is_from_the_default_run_of_the_benchmark():
     """A row from a misspelt scenario would be left out silently."""
     scenarios = [scenario for scenario in SCENARIOS if set(scenario.words).isdisjoint(ON_REQUEST)]

@@ -7,14 +7,17 @@ one.
 from __future__ import annotations
 
 import http.client
+import json
 import os
 import subprocess
+from contextlib import closing
 from typing import TYPE_CHECKING, ClassVar
 
 from typing_extensions import override
 
 from testbed.balancer import ADMIN_PORT, PROGRAM, TEMPLATE
 from testbed.haproxy_process import HAProxyProcess
+from testbed.releases import PRESENT, Release
 from tools.bench.accounting import cpu_s
 from tools.bench.contenders.contender import Contender, end, replace
 from tools.bench.contenders.shipped import master_reloads, settings_text, worker_pid
@@ -34,7 +37,12 @@ class DaemonProcess:
     """`rosterd run` beside a HAProxy, with all files in `directory`."""
 
     def __init__(
-        self, directory: Path, haproxy: HAProxyProcess, rpc: tuple[str, int], environ: Mapping[str, str]
+        self,
+        directory: Path,
+        haproxy: HAProxyProcess,
+        rpc: tuple[str, int],
+        environ: Mapping[str, str],
+        release: Release = PRESENT,
     ) -> None:
         self.haproxy = haproxy
         # The files have their own directory, as on a real balancer. rosterd watches it, and logs are elsewhere.
@@ -44,10 +52,11 @@ class DaemonProcess:
         self.settings = etc / "rosterd.toml"
         self._log = directory / "rosterd.log"
         self.admin = (haproxy.address, ADMIN_PORT)
-        self._environ = environ
+        self._environ = {"PYTHONPATH": release.environ["PYTHONPATH"], **environ}
         self._process: subprocess.Popen[bytes] | None = None
-        self.template.write_bytes(TEMPLATE.read_bytes())
-        self.settings.write_text(settings_text(haproxy, self.template, rpc, self.admin), encoding="utf-8")
+        shipped = release.tree / "haproxy"
+        self.template.write_bytes((shipped / TEMPLATE.name).read_bytes())
+        self.settings.write_text(settings_text(haproxy, self.template, rpc, self.admin, shipped), encoding="utf-8")
 
     @property
     def pid(self) -> int:
@@ -82,6 +91,12 @@ class DaemonProcess:
             return False
         finally:
             connection.close()
+
+    def version(self) -> str:
+        """Return the version that the running daemon reports."""
+        with closing(http.client.HTTPConnection(*self.admin, timeout=_START_S)) as connection:
+            connection.request("GET", "/v1/status")
+            return str(json.load(connection.getresponse())["version"])
 
     def start_both(self) -> None:
         """Start the daemon, then HAProxy from the file that it writes, and wait until the daemon is ready."""

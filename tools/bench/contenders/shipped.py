@@ -28,8 +28,10 @@ if TYPE_CHECKING:
 _RENDER_S = 60.0
 
 
-def settings_text(haproxy: HAProxyProcess, template: Path, rpc: tuple[str, int], admin: tuple[str, int]) -> str:
-    """Return the settings of haproxy/rosterd.toml with other paths and addresses. Its services come last."""
+def settings_text(
+    haproxy: HAProxyProcess, template: Path, rpc: tuple[str, int], admin: tuple[str, int], home: Path = HAPROXY_HOME
+) -> str:
+    """Return the settings of rosterd.toml in `home` with other paths and addresses. Its services come last."""
     state_dir = haproxy.config.parent / "state"
     state_dir.mkdir(exist_ok=True)
     own: dict[str, dict[str, object]] = {
@@ -45,12 +47,12 @@ def settings_text(haproxy: HAProxyProcess, template: Path, rpc: tuple[str, int],
             "stats_bind": f"{haproxy.address}:{STATS_PORT}",
             "runtime_bind": "",
             "syslog_socket": "",
-            "error_503_file": HAPROXY_HOME / "errors" / "503.http",
+            "error_503_file": home / "errors" / "503.http",
         },
         "policy": {"networks": ["127.0.0.0/8"]},
         "admin": {"listen": f"{admin[0]}:{admin[1]}"},
     }
-    head, *services = (HAPROXY_HOME / "rosterd.toml").read_text(encoding="utf-8").partition("[[services]]")
+    head, *services = (home / "rosterd.toml").read_text(encoding="utf-8").partition("[[services]]")
     shipped, lines = tomllib.loads(head), []
     for section in shipped | own:
         values = shipped.get(section, {}) | own.get(section, {})

@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
+from testbed.releases import PRESENT, Release
 from testbed.slow_process import slowed
 from tools.bench.accounting import cpu_s
 from tools.bench.at_rest import commands, idle, restart
@@ -100,9 +101,11 @@ def _steady_changes(place: Place) -> Figures:
 
 
 @contextmanager
-def started(bench: Bench, members: int, environ: Mapping[str, str] = Rosterd.environ) -> Iterator[tuple[Place, float]]:
+def started(
+    bench: Bench, members: int, environ: Mapping[str, str] = Rosterd.environ, release: Release = PRESENT
+) -> Iterator[tuple[Place, float]]:
     """Yield a balancer with this number of members, and the duration of its start."""
-    with played_cluster(bench.folder(), members, environ) as cluster:
+    with played_cluster(bench.folder(), members, environ, release=release) as cluster:
         cluster.daemon.add_settings("max_servers = 20_000\n")
         begin = time.monotonic()
         cluster.daemon.start_both()

@@ -29,7 +29,10 @@ if TYPE_CHECKING:
     from tools.bench.samples import Sample
 
 Results = dict[str, "Figures"]
-"""Figures by the scenario's name. One run may measure two scenarios, such as a join and the following leave."""
+"""Figures by the scenario's name. One run may measure two scenarios, such as a join and the following leave.
+
+A run that measures several versions of rosterd names each of them, as in `deploy/rosterd`.
+"""
 
 PROBE_RATE = 1_000.0
 _SERVING_S = 30.0
@@ -39,13 +42,15 @@ _SERVING_S = 30.0
 class Bench:
     """The directory of a scenario, and the receiver of its progress. `quick` means a smoke run.
 
-    `rate` is the number of requests a second chosen by the user, if any.
+    `rate` is the number of requests a second chosen by the user, if any. `releases` has the commits to measure beside
+    the tree, by a scenario's word.
     """
 
     directory: Path
     quick: bool
     log: Callable[[str], None]
     rate: int | None = None
+    releases: Mapping[str, Sequence[str]] = field(default_factory=dict)
     _used: int = field(default=0, init=False)
 
     def of(self, full: int, quick: int) -> int:
@@ -67,6 +72,7 @@ class Scenario:
 
     A run may have several results, named in `results`. Each name starts with one of `words`, which select them.
     `limit_s` is the time limit of one contender's run: several times what it needs on two cores.
+    With `takes_releases`, the run of rosterd also measures earlier releases, and has that time for each.
     """
 
     words: tuple[str, ...]
@@ -74,6 +80,7 @@ class Scenario:
     runs: Mapping[str, Run]
     without: Mapping[str, str] = field(default_factory=dict)
     limit_s: float = 150
+    takes_releases: bool = False
 
 
 def for_each(

@@ -6,7 +6,7 @@ import shutil
 
 from compose.containers.images import WHEELS
 from testbed.containers.programs import one_worker_at_a_time
-from tests.compat.releases import Release
+from testbed.releases import Release
 
 BUILD = """
 from compose.containers import images
