@@ -72,7 +72,10 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterd roll --dry-run -- ssh {} sudo systemctl restart app",
         "rosterd roll -- ssh {} sudo systemctl restart app",
     ),
-    "takes half an hour; tests/bench/test_smoke.py runs a short one": ("make bench",),
+    "takes half an hour; tests/bench/test_smoke.py runs a short one": (
+        "make bench",
+        "make bench SCENARIO=deploy,idle BENCH_RELEASE=93adad50",
+    ),
     "takes half an hour; tests/faults/test_soak.py runs a short one": ("make soak MINUTES=30",),
     "needs a container engine; tests/e2e does the same with one": (
         "make deb",
