@@ -56,8 +56,6 @@ class Check(Enum):
     exit code, and a rollback must not be refused for what has run before.
     """
 
-    levels: dict[Command, Level | None]
-
     # Storage
     MISSING_DATA = "missing-data", REFUSE, REFUSE, REFUSE, _MOUNTS
     CHANGED_MOUNT = "changed-mount", REFUSE, REFUSE, REFUSE, _MOUNTS
@@ -166,9 +164,12 @@ class Check(Enum):
     def __init__(
         self, public_id: str, deploy: Level | None, rollback: Level | None, restart: Level | None, page: str = ""
     ) -> None:
-        self.id = public_id
-        self.levels = {Command.DEPLOY: deploy, Command.ROLLBACK: rollback, Command.RESTART: restart}
-        self.page = page
+        self.id, self.page = public_id, page
+        self._deploy, self._rollback, self._restart = deploy, rollback, restart
+
+    @property
+    def levels(self) -> dict[Command, Level | None]:
+        return {Command.DEPLOY: self._deploy, Command.ROLLBACK: self._rollback, Command.RESTART: self._restart}
 
     @property
     def is_question(self) -> bool:
