@@ -76,11 +76,11 @@ def _copy_of(proposal: Proposal, covered: Covered) -> LateCopy:
 
 def _refusal(proposal: Proposal, covered: Covered, obstacle: str) -> Finding:
     copy = rosterctl("deploy", "--copy-data", *proposal.request.named)
-    remedies = [obstacle or f"{copy} stops the app, copies them, and starts the new version"]
+    remedies = [obstacle or f"{copy} stops the app, makes a copy, and starts the new version"]
     if covered.is_file:
         remedies.append("If the mount is only configuration, add :ro to it")
     down = rosterctl("down", "--keep-names")
-    remedies.append(f"To go on without them, run {down} first, which deletes all files outside the volumes")
+    remedies.append(f"To go on without a copy, run {down} first, which deletes all files outside the volumes")
     fact = f"the new mount at {covered.mount.target} would lack {covered.files}"
     return Finding(Check.COVERED_FILES, covered.container.service, fact, "\n".join(remedies))
 

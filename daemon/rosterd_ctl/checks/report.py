@@ -34,8 +34,9 @@ class Report:
             level = self._level_of(finding.check)
             if level and not self._consent.is_meant(finding):
                 self._levels[finding] = level
-        if self.at(Level.REFUSE):
-            raise Refused("\n".join(map(str, merged(self.at(Level.REFUSE, Level.ASK_ALWAYS)))))
+        if refusals := merged(self.at(Level.REFUSE)):
+            questions = [f"attention: {finding}" for finding in merged(self.at(Level.ASK_ALWAYS))]
+            raise Refused("\n".join([*map(str, refusals), *questions]))
 
     def _level_of(self, check: Check) -> Level | None:
         level = check.levels[self._consent.command]
@@ -67,7 +68,10 @@ class Report:
             return
         if not self._consent.has_terminal:
             options = " ".join(dict.fromkeys(f"--accept {finding.check.id}" for finding in unanswered))
-            raise Refused(f"nothing was changed: to agree, run this in a terminal, or add `{options}`")
+            way = f"run this in a terminal, or add `{options}`"
+            if any(self._levels[finding] is Level.ASK_ALWAYS for finding in unanswered):
+                raise Refused(f"nothing was changed, and --yes does not agree to this: to lose those files, {way}")
+            raise Refused(f"nothing was changed: to agree, {way}")
         _print("attention", unanswered)
         ask_to_go_on()
 
