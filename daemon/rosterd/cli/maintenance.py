@@ -27,7 +27,10 @@ INTERVAL_S: Final = 0.1
 
 _SILENT: Final = "does not respond: its rosterd is stopped or too old; a stopped one catches up when it is back"
 _OBSTACLES: Final = {
-    query.SERVING: f"still serves it: see `{advice.OTHER_STATUS}` there; a custom template needs the fragment `access`",
+    query.SERVING: (
+        f"still serves it: see `{advice.OTHER_STATUS}` there. A template with its own routing has no maintenance page, "
+        "and a copy of the shipped one needs the fragment `access`"
+    ),
     query.CLOSED: f"still responds with the maintenance page: see `{advice.OTHER_STATUS}` there",
     query.BY_KEY: "has `maintenance = true` in its settings: remove that",
     query.UNFIT: "has it as a canary or a TCP service: name an HTTP service that is no canary",

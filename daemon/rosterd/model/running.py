@@ -108,6 +108,8 @@ class RunningServer:
     """Its host name has no address. HAProxy shows that as maintenance."""
     checked_by_daemon: bool = False
     """It is `checked` by the daemon's first check alone. The daemon sets this; HAProxy has no result yet."""
+    has_own_check: bool = field(default=True, compare=False)
+    """False if no check of its own runs, so that `up` proves nothing. No plan depends on this."""
 
     @property
     def has_weight(self) -> bool:

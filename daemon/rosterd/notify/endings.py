@@ -68,13 +68,16 @@ def _share_up(service: schema.Service) -> str:
     return f"{service['name']} has {states['up']} of {counted(states.total(), 'server')} up"
 
 
-def _outage(finding: Finding, service: schema.Service, _: Evidence) -> Ending | None:
+def _outage(finding: Finding, service: schema.Service, seen: Evidence) -> Ending | None:
     if wording.has_only_static_up(service):
         return _other(f"only static servers take the requests of {finding.subject}")
     if service.get("checks_ignored"):
         return _other(f"{finding.subject} sends its requests to servers that fail their health checks")
-    if service.get("degraded"):
+    since = seen.responses.get(finding.subject, NOTHING)
+    if service.get("degraded") or since.errors > since.served:
         return _other(f"{finding.subject} has a server up again, but requests still fail")
+    if len(seen.unchecked_in(finding.subject)) == service["serving"]:
+        return _other(f"{finding.subject} sends its requests to servers without a health check")
     return _well(f"{finding.subject} serves again; {_share_up(service)}") if states_in(service)["up"] else None
 
 
@@ -109,6 +112,7 @@ def _rolled_back(finding: Finding, _service: schema.Service, _seen: Evidence) ->
 _FATES: Final = {
     "up": "up again",
     "down": "still down, as expected_up allows",
+    "unchecked": "in use without a health check",
     "drain": "drained",
     "maint": "in maintenance",
 }
@@ -118,6 +122,7 @@ def _servers_down(finding: Finding, service: schema.Service, seen: Evidence) -> 
     if service.get("checks_ignored"):  # HAProxy then shows failed servers as up
         return None
     states = {name: state for state in (*_FATES, "unknown") for name in seen.servers_in(finding.subject, state)}
+    states |= dict.fromkeys(seen.unchecked_in(finding.subject), "unchecked")
     by_state: dict[str, list[str]] = {}
     for name in finding.names:
         by_state.setdefault(states.get(name, "gone"), []).append(name)
@@ -190,6 +195,8 @@ def _backend(finding: Finding, seen: Evidence) -> Ending:
         return _other(f"backend {name} was removed, has become a service, or is no longer watched")
     if not row["serving"]:
         return _other(f"backend {name} still serves nobody, but its servers were taken out on purpose")
+    if len(seen.unchecked_in(name)) == row["serving"]:
+        return _other(f"backend {name} sends its requests to servers without a health check of their own")
     still_down = f"; still down: {first_few(row['failed'], MAX_NAMED)}" if row["failed"] else ""
     return _well(f"backend {name} serves again; it has {counted(row['serving'], 'server')} up{still_down}")
 

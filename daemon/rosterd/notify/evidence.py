@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 
 from rosterd.api import schema, wording
 from rosterd.api.problems.kinds import Problem
 from rosterd.api.problems.survey import Survey
-from rosterd.model import Entry, Member, Status
+from rosterd.model import Entry, Member, RunningServer, Status
 from rosterd.model.counters import Sample
 from rosterd_node.hosts.listing import HOST
 
@@ -26,13 +26,16 @@ class Evidence:
     watched_files: Container[str]
     still_open: Container[str] = ()
     """The services for which `maint --service` has no effect, since a custom template routes by itself."""
+    running: Mapping[str, Mapping[str, RunningServer]] = field(default_factory=dict)
+    """By backend and name."""
 
     @classmethod
     def of(cls, survey: Survey, responses: Mapping[str, Sample], watched_files: Container[str]) -> Evidence:
         overview, status, problems = survey
         report = overview.report
         still_open = () if report.uses_routes else report.in_maintenance
-        return cls(status, problems, report.table.entries, overview.servers_in, responses, watched_files, still_open)
+        members, running = report.table.entries, report.running.backends if report.running else {}
+        return cls(status, problems, members, overview.servers_in, responses, watched_files, still_open, running)
 
     @cached_property
     def services(self) -> Mapping[str, schema.Service]:
@@ -62,3 +65,9 @@ class Evidence:
         static = wording.static_servers(self.services[service])
         in_state = (row["name"] for row in static if wording.state_of(row)[0] == state)
         return [*self.discovered_servers(service, state), *in_state]
+
+    def unchecked_in(self, backend: str) -> list[str]:
+        """Return the servers that take requests without a health check."""
+        return [
+            name for name, server in self.running.get(backend, {}).items() if server.serves and not server.has_own_check
+        ]

@@ -67,9 +67,10 @@ def message_of(balancer: str, notices: Iterable[Notice], situation: Situation | 
     return Message(title, body, "failure" if first.finding.severity == CRITICAL else "warning")
 
 
-def _rank(notice: Notice) -> tuple[int, bool, bool, bool, Key]:
+def _rank(notice: Notice) -> tuple[bool, int, bool, bool, Key]:
+    """Return the order of the paragraphs. The first gives the title, which says RESOLVED only if all are."""
     finding = notice.finding
-    return -finding.severity, _ending(notice).is_well, not finding.is_lost_machine, finding.is_symptom, finding.key
+    return _ending(notice).is_well, -finding.severity, not finding.is_lost_machine, finding.is_symptom, finding.key
 
 
 def _by_kind(notices: Iterable[Notice]) -> Iterable[list[Notice]]:
@@ -120,7 +121,7 @@ def _rest(alike: Sequence[Notice]) -> Iterator[str]:
 
 
 def _situation_lines(situation: Situation, lasting: Iterable[Notice], *, is_end: bool) -> Iterator[str]:
-    yield f"Clients: {situation.clients}."
+    yield f"Clients now: {situation.clients}."
     told = {each.finding.key for each in lasting}
     # That a message waits may be over when this one arrives.
     others = [each for each in situation.findings if each.key not in told and not each.is_about_messages]

@@ -9,6 +9,7 @@ from rosterd.api.problems.kinds import KINDS, Severity
 from rosterd.api.problems.survey import Survey
 from rosterd.api.problems.verdict import problems_of
 from rosterd.api.wording import state_of
+from rosterd.model import AdminState, RunningServer
 from rosterd.model.counters import Sample
 from rosterd.notify.evidence import Evidence
 from rosterd.notify.findings import findings_in, observation_of
@@ -46,6 +47,7 @@ def evidence(scene):
 
     problems = list(problems_of(status))
     seen = Evidence(status, problems, {}, servers_in, scene.get("responses", {}), scene.get("watched", ()))
+    seen = replace(seen, running=scene.get("running", {}))
     vars(seen)["alive"] = frozenset(scene.get("alive", ()))
     return seen
 
@@ -68,6 +70,11 @@ def alive(*names):
     return {"alive": names}
 
 
+def unchecked(scene, backend, name):
+    server = RunningServer(name, 1, None, 80, 1, AdminState.READY, up=True, checked=True, has_own_check=False)
+    return {**scene, "running": {backend: {name: server}}}
+
+
 def api_with(total, errors, refusals=0):
     return {**site("api", UP), "responses": {"api": Sample(total, errors, refusals)}}
 
@@ -86,6 +93,8 @@ ENDS = {
         UNKNOWN: [
             {},
             site("shop", idle=True),
+            unchecked(site("shop", UP), "shop", UP["name"]),
+            {**site("shop", UP), "responses": {"shop": Sample(8, 8, 0)}},
             site("shop", template_servers=[STATIC], serving=1),
             site("shop", UP, checks_ignored=1),
             site("shop", UP, degraded={"limit": 0.05, "requests": 9, "error_ratio": 1}),
@@ -118,6 +127,7 @@ ENDS = {
         UNKNOWN: [
             site("web", UP),
             site("web"),
+            unchecked(site("web", UP, MENDED), "web", MENDED["name"]),
             site("web", UP, {**DOWN, "state": "drain"}),
             site("web", UP, {**DOWN, "state": "maint"}),
             site("web", UP, DOWN, expected_up=1),
@@ -128,7 +138,10 @@ ENDS = {
             site("web", UP, MENDED, checks_ignored=1),
         ],
     },
-    ("backend down", "backend down"): {WELL: [backend(1, "old2")], UNKNOWN: [backend(0), {}]},
+    ("backend down", "backend down"): {
+        WELL: [backend(1, "old2")],
+        UNKNOWN: [backend(0), {}, unchecked(backend(1), "legacy", "old1")],
+    },
     ("missing", "missing"): {WELL: [alive("web3")], UNKNOWN: [{}], LASTS: [missing("web3", warning=False), NO_AGENT]},
     ("host", "host"): {WELL: [alive("web1")], UNKNOWN: [{}], LASTS: [missing("web1", warning=True), NO_AGENT]},
     ("refused", "refused"): {WELL: [alive("web1", "app-1@web1")], UNKNOWN: [alive("web1"), {}]},

@@ -308,6 +308,7 @@ def _condition(words: tuple[str, ...]) -> Mapping[str, Any]:
         "up": op_state in _UP_STATES and out_by_agent is out_by_tracked is AdminState.READY,
         "checked": not (has_check and is_open),
         "checking": is_open and bool(check_state & _CHECK_UNDER_WAY),
+        "has_own_check": bool(check_state & _CHECK_ENABLED) or agent is AgentCheck.ON,
         "check_off": has_check and not check_state & _CHECK_ENABLED,
         "agent": agent,
         "initial_weight": 0 if agent is AgentCheck.NONE else initial_weight,
