@@ -182,7 +182,19 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterctl restore --on ssh://web1 <~/rosterd.tar.gz",
         "docker exec rosterd-balancer rosterd keys rotate --keyring /run/node/keyring",
     ),
+    "needs a Docker host; tests/e2e/test_deploy.py has one": (
+        "rosterctl deploy --accept variables",
+        "rosterctl deploy --copy-data",
+    ),
     "needs the reader's project and its Docker hosts": (
+        "docker stop shop-web-1 shop-web-2",
+        "docker volume create --label com.docker.compose.project=shop shop_media",
+        "folder=$(docker volume inspect --format '{{.Mountpoint}}' shop_media)",
+        "for replica in shop-web-1 shop-web-2; do",
+        'docker cp "$replica:/app/media/." - | tar -xC "$folder" --numeric-owner --backup=numbered',
+        "done",
+        r"rosterctl exec db psql -U postgres -c '\password'",
+        "rosterctl deploy && rosterctl deploy db",
         "curl -H 'Host: example.org' http://web1/",
         "rosterctl balancers",
         "rosterctl deploy -f compose.yaml --env-file production.env",
@@ -229,7 +241,10 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterctl down",
         "rosterctl down --volumes",
         'ID=$(printf %s "$BRANCH" | sha256sum | cut -c1-8)',
-        'rosterctl deploy -p "shop-$ID" -f compose.yaml -f preview.yaml --env-file preview.env --on ssh://web1 --yes',
+        (
+            'rosterctl deploy -p "shop-$ID" -f compose.yaml -f preview.yaml --env-file preview.env --on ssh://web1 '
+            "--accept variables --accept older-checkout"
+        ),
         'rosterctl down -p "shop-$ID" --on ssh://web1 --volumes --confirm "shop-$ID" --yes',
     ),
     "needs Docker hosts with sshd; tests/e2e/test_moving_data.py has them": (
