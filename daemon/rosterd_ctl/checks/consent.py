@@ -61,7 +61,7 @@ def parse_question(word: str) -> Check:
     if word.startswith("/"):
         raise ValueError(f"{word} is a path: list it as `accept` below the service's x-rosterd")
     if word not in BY_ID:
-        raise ValueError(_describe_unknown(word))
+        raise ValueError(_describe_unknown(word, [check.id for check in Check if check.is_question]))
     check = BY_ID[word]
     if check.is_question:
         return check
@@ -86,7 +86,8 @@ def _why_not_in_file(word: str) -> str:
     """Return why a service cannot accept an id, with the remedy; empty if it can."""
     check = BY_ID.get(word)
     if check is None:
-        return f"{_describe_unknown(word)}. A path begins with /"
+        usable = [known for known in BY_ID if not _why_not_in_file(known)]
+        return f"{_describe_unknown(word, usable)}. A path begins with /"
     if check in _ACCEPTED_BY_PATH:
         return f"{word} would accept later files too: list the paths that may go, such as /app/static"
     if check.is_warning and check not in _NEVER_OF_ONE_SERVICE:
@@ -98,7 +99,7 @@ def _why_not_in_file(word: str) -> str:
     return f"{word} is no warning about one service: remove it"
 
 
-def _describe_unknown(word: str) -> str:
-    if similar := get_close_matches(word.lower(), BY_ID, n=1, cutoff=0.75):
+def _describe_unknown(word: str, usable: Sequence[str]) -> str:
+    if similar := get_close_matches(word.lower(), usable, n=1, cutoff=0.75):
         return f"{word!r} is not the id of a check: write {similar[0]}, or see {_TABLE}"
     return f"{word!r} is not the id of a check: the plan prints each id in brackets, and {_TABLE} lists them"

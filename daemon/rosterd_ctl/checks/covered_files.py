@@ -9,7 +9,7 @@ from requests import HTTPError
 
 from rosterd_ctl.checks import stored_files
 from rosterd_ctl.checks.diffs import Diffs
-from rosterd_ctl.checks.late_volumes import Covered
+from rosterd_ctl.checks.late_volumes import Covered, new_mounts
 from rosterd_ctl.checks.proposal import Proposal
 from rosterd_ctl.console import waiting
 from rosterd_ctl.planning.moves import Place
@@ -26,16 +26,11 @@ from rosterd_ctl.transfer.data import has_content
 
 def find_covered(proposal: Proposal, hosts: Sequence[Host], diffs: Diffs) -> Iterator[Covered]:
     """Yield each new mount that covers files of a container. This takes the time that it needs."""
-    for state, container in stored_files.replaced_containers(proposal):
-        service, host = proposal.project.services[container.service], host_named(hosts, state.name)
-        placed = proposal.hosts_of(service)
-        destination = next((other for other in placed if other.name == state.name), placed[0])
-        mounts = stored_files.new_storage(service, proposal.definitions.mounts(service, destination), container)
-        for mount in mounts:
-            with waiting(f"{service.name}: looking for files in {mount.target}"):
-                example = _file_below(mount.target, host, container, diffs)
-            if example:
-                yield _with_details(Covered(state, container, mount, destination, example), proposal.project, hosts)
+    for state, container, mount, destination in new_mounts(proposal):
+        with waiting(f"{container.service}: looking for files in {mount.target}"):
+            example = _file_below(mount.target, host_named(hosts, state.name), container, diffs)
+        if example:
+            yield _with_details(Covered(state, container, mount, destination, example), proposal.project, hosts)
 
 
 def _file_below(target: str, host: Host, container: Container, diffs: Diffs) -> str:

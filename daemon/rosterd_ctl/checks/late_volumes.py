@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -9,7 +10,7 @@ from typing import Final
 from rosterd_ctl.checks.finding import Finding, first_of
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
-from rosterd_ctl.checks.stored_files import is_within
+from rosterd_ctl.checks.stored_files import is_within, new_storage, replaced_containers
 from rosterd_ctl.hints import docker_on, rosterctl
 from rosterd_ctl.planning.late_copies import LateCopy
 from rosterd_ctl.planning.moves import Place
@@ -52,6 +53,29 @@ class Covered:
         return f"the file {stored}" if self.is_file else f"the files {stored}, such as {self.example}"
 
 
+def new_mounts(proposal: Proposal) -> Iterator[tuple[HostState, Container, Mount, HostState]]:
+    """Yield each replaced container with its host, a mount that may cover its files, and that mount's host."""
+    for host, container in replaced_containers(proposal):
+        service = proposal.project.services[container.service]
+        placed = proposal.hosts_of(service)
+        destination = next((other for other in placed if other.name == host.name), placed[0])
+        for mount in new_storage(service, proposal.definitions.mounts(service, destination), container):
+            yield host, container, mount, destination
+
+
+def being_saved(proposal: Proposal, found: Sequence[Covered], *, copies_data: bool) -> dict[str, list[str]]:
+    """Return the services whose files the user means to save, each with its covered targets.
+
+    With `--copy-data`, a new mount that covers nothing counts too, since its target may be mistyped.
+    """
+    targets: dict[str, list[str]] = {}
+    if copies_data:
+        targets = {container.service: [] for _, container, _, _ in new_mounts(proposal)}
+    for covered in found:
+        targets.setdefault(covered.container.service, []).append(covered.mount.target)
+    return targets
+
+
 def decide(proposal: Proposal, found: Sequence[Covered], *, copies_data: bool) -> tuple[list[LateCopy], list[Finding]]:
     """Return the copies that the release has to make, and a finding for each other case."""
     copies, findings = [], []
@@ -92,17 +116,18 @@ def _choice_of_content(proposal: Proposal, covered: Covered, *, copies_data: boo
         removal = docker_on(covered.destination.url, "volume", "rm", place.name)
         clear = f"save what you need of it, and delete it with {removal}"
     else:
-        clear = "move it away there"
+        move = shlex.join(["sudo", "mv", "-T", "--backup=numbered", place.name, f"{place.name}.old"])
+        clear = f"run `{move}` on {place.host}"
     copy_again = (
         f"If it is an earlier copy, and you want the container's files, {clear}. "
         f"Then run {rosterctl('deploy', '--copy-data', *named)}"
     )
-    keep_files = copy_again if can_copy else f"To keep both, merge them first, as in {_GUIDE}"
+    keep_files = copy_again if can_copy else f"What you have not copied there is lost: see {_GUIDE}"
     if not copies_data:
-        fact = f"at {covered.mount.target} it gets what {place} has already, and loses {covered.files}"
+        fact = f"at {covered.mount.target} it gets what {place} has already, in place of {covered.files}"
         return Finding(Check.REPLACED_FILES, service, fact, keep_files)
     keep_storage = rosterctl("deploy", "--accept", Check.REPLACED_FILES.id, *named)
-    fact = f"{covered.mount.target} is not copied, since {place} has content, and may have taken writes"
+    fact = f"{covered.mount.target} is not copied, since {place} has content, which is never overwritten"
     remedy = f"{keep_files}\nTo go on with that content, and lose the container's files there, run {keep_storage}"
     return Finding(Check.BLOCKED_COPY, service, fact, remedy)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from functools import cached_property
 from itertools import islice
@@ -15,7 +15,6 @@ from rosterd_ctl.checks.consent import Consent
 from rosterd_ctl.checks.diffs import Diffs
 from rosterd_ctl.checks.finding import Finding, first_of
 from rosterd_ctl.checks.kinds import Check
-from rosterd_ctl.checks.late_volumes import Covered
 from rosterd_ctl.checks.proposal import Proposal
 from rosterd_ctl.console import waiting
 from rosterd_ctl.hints import docker_on
@@ -42,21 +41,21 @@ def findings(
     proposal: Proposal,
     hosts: Sequence[Host],
     diffs: Diffs,
-    covered: Sequence[Covered],
+    being_saved: Mapping[str, Sequence[str]],
     consent: Consent,
     *,
     is_dry_run: bool,
 ) -> Iterator[Finding]:
-    """Yield the stored files of each service, apart from the accepted and the `covered` ones."""
-    waits = is_dry_run or bool(covered) or consent.needs_answer(Check.LOST_FILES)
+    """Yield the stored files of each service, apart from the accepted ones and the targets that are `being_saved`."""
+    waits = is_dry_run or bool(being_saved) or consent.needs_answer(Check.LOST_FILES)
     deadline = time.monotonic() + (TIMEOUT_S if waits else LIMIT_S)
     searches: dict[str, list[_Search]] = {}
     for state, container in stored_files.replaced_containers(proposal):
         host = host_named(hosts, state.name)
-        late_volumes = [each.mount.target for each in covered if each.container.service == container.service]
-        spared = [*late_volumes, *consent.dispensable_paths(container.service)]
-        search = _Search(proposal.project.name, host, container, spared, deadline, is_thorough=bool(late_volumes))
-        searches.setdefault(container.service, []).append(search)
+        service = container.service
+        spared = [*being_saved.get(service, ()), *consent.dispensable_paths(service)]
+        search = _Search(proposal.project.name, host, container, spared, deadline, is_thorough=service in being_saved)
+        searches.setdefault(service, []).append(search)
         diffs.begin(host, container)
     if not searches:
         return

@@ -43,6 +43,7 @@ def _check_stored_files(session: Session, proposal: Proposal, report: Report, *,
     hosts, diffs, consent = session.hosts, session.diffs, session.consent(proposal.command)
     covered = list(find_covered(proposal, hosts, diffs)) if proposal.needs(Check.COVERED_FILES) else []
     copies, findings = late_volumes.decide(proposal, covered, copies_data=copies_data)
-    findings += lost_files.findings(proposal, hosts, diffs, covered, consent, is_dry_run=session.options.is_dry_run)
+    saved = late_volumes.being_saved(proposal, covered, copies_data=copies_data)
+    findings += lost_files.findings(proposal, hosts, diffs, saved, consent, is_dry_run=session.options.is_dry_run)
     report.add(findings)
     return proposal.plan.with_late_copies(copies)

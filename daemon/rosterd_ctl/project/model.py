@@ -325,7 +325,7 @@ class Service:
             return "its data is copied for a snapshot"
         if self.order == "start-first" or not (written or "container_name" in self.definition):
             return ""
-        doubt = f"it may write {written[0]}" if written else "it has a container_name"
+        doubt = f"it may write {' and '.join(written)}" if written else "it has a container_name"
         remedy = "if two copies may, set deploy.update_config.order: start-first"
         if self.writes_only_configuration and "container_name" not in self.definition:
             remedy = "if it only reads its mounts, add :ro to them"

@@ -71,6 +71,16 @@ def test_other_stored_files_are_a_question_that_yes_does_not_answer(world, answe
     assert (command.exit_code, has(world, "/app/media/a.png")) == (0, True), command.output
 
 
+def test_copy_into_a_mistyped_mount_loses_nothing(world):
+    world.deploy()
+    store(world, "/app/media/a.png")
+    world.services["web"]["volumes"] = [volume("uploads", "/app/meda")]
+    assert is_refused(world.deploy(copies_data=True), "uncopied-files")
+    del world.services["web"]["volumes"]
+    world.build()
+    assert world.deploy(copies_data=True).exit_code == 0, "a script with an unchanged file goes on"
+
+
 def test_nested_new_mounts_get_each_file_once(world):
     world.deploy()
     store(world, "/data/db", "/data/media/a.png")
