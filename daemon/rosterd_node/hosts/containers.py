@@ -16,6 +16,8 @@ AGENT = "rosterd-agent"
 REGISTRAR = "rosterd-registrar"
 BALANCER = "rosterd-balancer"
 STATE_VOLUME = "rosterd-state"
+STORED_CONFIGS = ("haproxy.cfg", "haproxy.cfg.good", ".haproxy.cfg.pending")
+"""The files there from which HAProxy starts. `container` runs as a single file, so it has these names too."""
 HOST_VOLUME = "rosterd-host"
 DEFINITION = "org.rosterd.definition"
 """A label with the `digest` of what a container was made from."""

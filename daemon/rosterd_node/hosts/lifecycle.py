@@ -27,7 +27,6 @@ import docker
 from docker.errors import APIError, DockerException, NotFound
 
 from rosterd_node import advice, healthy, setups
-from rosterd_node.container import STORED_CONFIGS
 from rosterd_node.hosts import config, containers, setup
 from rosterd_node.hosts.address_note import last_used
 from rosterd_node.hosts.config import HostConfig, HostError
@@ -158,7 +157,7 @@ class Lifecycle:
             self._runner.api.inspect_volume(containers.STATE_VOLUME)
         except NotFound:
             return
-        self._with_volumes(f"cd /var/lib/rosterd && rm -f {' '.join(STORED_CONFIGS)}", b"")
+        self._with_volumes(f"cd /var/lib/rosterd && rm -f {' '.join(containers.STORED_CONFIGS)}", b"")
 
     def _is_balancer_stranded(self) -> bool:
         """Return whether the balancer's address is gone. It then has no servers to hand over."""

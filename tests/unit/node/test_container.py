@@ -19,8 +19,9 @@ import pytest
 
 from rosterd_node import fatal
 from rosterd_node.agent_settings import keys_of
-from rosterd_node.container import await_key, log_collector, make_key, prepare, replace_key
+from rosterd_node.container import STORED_CONFIGS, await_key, log_collector, make_key, prepare, replace_key
 from rosterd_node.healthy import problem_with
+from rosterd_node.hosts import containers
 
 STORED = """\
 global
@@ -254,3 +255,7 @@ def test_log_collector_is_not_looked_up_before_the_start(tmp_path: Path, monkeyp
     for lookup in "getaddrinfo", "gethostbyname", "gethostbyname_ex":
         monkeypatch.setattr(socket, lookup, lambda name, *_, **__: pytest.fail(f"{name} was looked up"))
     assert log_collector({"NODE_SPOOL": str(tmp_path)}) is None
+
+
+def test_new_host_forgets_each_file_from_which_a_container_would_start():
+    assert containers.STORED_CONFIGS == STORED_CONFIGS
