@@ -47,6 +47,8 @@ def balancer(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Balancer]:
         made.settings["services"] = [
             {"name": "nodes", "prefer": "zone", "wait_for_server_s": 5, "allow": ["127.0.0.0/8"]}
         ]
+        made.settings["proxy"]["watch_all"] = True
+        made.edit_template(f"{made.template.read_text()}\nbackend legacy\n    server old {made.address}:1 check\n")
         made.write_settings()
         made.start()
         made.agent.set_tags(role="balancer", zone="eu-1")
@@ -92,6 +94,7 @@ def test_metrics_have_the_right_values(balancer: Balancer) -> None:
     found = values(scraped(balancer))
     expected = {
         "rosterd_ready": 1,
+        'rosterd_backend_down{backend="legacy"}': 1,
         "rosterd_agent_up": 1,
         "rosterd_haproxy_up": 1,
         "rosterd_haproxy_old_workers": 0,

@@ -19,9 +19,7 @@ _HIDING_OTHERS: Final = (kinds.HAPROXY, kinds.NOT_READY)
 MAX_LINES: Final = 3
 
 
-def observation_of(
-    seen: Evidence, known: Incidents, elapsed_s: float, time_of_day: float, *, has_fresh_failure: bool
-) -> Observation:
+def observation_of(seen: Evidence, known: Incidents, elapsed_s: float, time_of_day: float) -> Observation:
     """Return the present problems, and what has become of the announced ones that have vanished."""
     findings = findings_in(seen)
     vanished = {key: each for key, each in known.by_key.items() if each.announced and key not in findings}
@@ -34,7 +32,6 @@ def observation_of(
         endings={key: ending for key, ending in endings.items() if ending},
         hidden={key for key, ending in endings.items() if ending is None},
         muted={key for key in known.by_key if _is_muted(key, seen)},
-        has_fresh_failure=has_fresh_failure,
     )
 
 

@@ -1,6 +1,6 @@
 """Sends the news of a balancer's problems to each receiver, and the heartbeat. It owns the incidents and the outboxes.
 
-Reading the URLs, storing, the heartbeat and each delivery are tasks of their own, so none can hold up another.
+Reading the URLs, storing, the heartbeat and each delivery are tasks of their own, so no receiver holds up another.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ from rosterd.system.file_reader import FileReader, FilesHang
 log = structlog.get_logger(__name__)
 
 TICK_S: Final = 1.0
+READ_URLS_EVERY_S: Final = 3.0
 HEARTBEAT_EVERY_S: Final = 60.0
 CHECK_AGAIN_S: Final = 60.0
 """Refused URLs are checked again, since the machine may only have lacked the memory for that."""
@@ -68,6 +69,9 @@ class Messenger:
         self._outboxes: dict[str, Outbox] = {}
         self._sending: set[str] = set()
         self._may_have_changed = asyncio.Event()
+        self._writer, self._saving = FileReader(), asyncio.Lock()
+        self._saved: Stored | None = None
+        self._save_error = ""
 
     @property
     def error(self) -> str:
@@ -89,9 +93,9 @@ class Messenger:
                 self._start_deliveries(tasks)
                 self._may_have_changed.set()
 
-    async def _tick(self) -> None:
+    async def _tick(self, every_s: float = TICK_S) -> None:
         now = self._clock()
-        await asyncio.sleep(next_time(now, TICK_S) - now)
+        await asyncio.sleep(next_time(now, every_s) - now)
 
     @property
     def _is_starting(self) -> bool:
@@ -110,14 +114,14 @@ class Messenger:
             return
         if self._evidence is None or self._evidence.status is not survey.status:
             self._evidence = Evidence.of(survey, self._balancer.responses(), self._balancer.watched_files())
-        # The question goes through all members, which a healthy balancer is spared.
-        has_fresh_failure = bool(self._incidents.by_key) and self._balancer.has_fresh_failure()
-        seen = observation_of(
-            self._evidence, self._incidents, elapsed_s, time.time(), has_fresh_failure=has_fresh_failure
-        )
+        seen = observation_of(self._evidence, self._incidents, elapsed_s, time.time())
         if self._is_starting and not seen.is_complete:
             return
-        self._incidents, news = advance(self._incidents, seen, self._balancer.settings().after_s)
+        before, after_s = self._incidents, self._balancer.settings().after_s
+        self._incidents, news = advance(before, seen, after_s)
+        # This question goes through all members, and its answer can only hold news back.
+        if news and self._balancer.has_fresh_failure():
+            self._incidents, news = advance(before, replace(seen, has_fresh_failure=True), after_s)
         if news or self._is_starting or self._clock() >= self._pending_due_at:
             self._pending = self._incidents.pending(seen.time_of_day)
             self._pending_due_at = self._clock() + STORE_PENDING_EVERY_S
@@ -144,8 +148,9 @@ class Messenger:
                 self._outboxes[receiver.id] = outbox.after_partial_success(batch, result.accepted_by)
             else:
                 self._outboxes[receiver.id] = outbox.after_success(batch)
+            await self._save()  # no restart repeats what the log calls sent
+            if not result.error:
                 log.info("message.sent", receiver=receiver.place, title=message.title)
-            self._may_have_changed.set()
         self._sending.remove(receiver.id)
         if error and receiver.id in self._outboxes:
             self._outboxes[receiver.id] = self._outboxes[receiver.id].after_failure(error, self._clock())
@@ -183,7 +188,7 @@ class Messenger:
             if read != last_read or (self._receivers.mistakes and self._clock() >= check_again_at):
                 self._take(await checked_by_apprise(read))
                 last_read, check_again_at = read, self._clock() + CHECK_AGAIN_S
-            await self._tick()
+            await self._tick(READ_URLS_EVERY_S)
 
     def _take(self, found: Receivers) -> None:
         """Use new receivers. After an edit with a mistake, the earlier ones stay, so that somebody hears of it."""
@@ -211,23 +216,26 @@ class Messenger:
         self._outboxes = dict(stored.outboxes)
 
     async def _keep_stored(self) -> None:
-        writer, written, last_error = FileReader(), None, ""
         while True:
             await self._may_have_changed.wait()
             self._may_have_changed.clear()
+            await self._save()
+
+    async def _save(self) -> None:
+        async with self._saving:
             # Monotonic time means nothing after a reboot, so the next daemon tries at once.
             outboxes = {key: replace(each, retry_at=0.0, backoff_s=0.0) for key, each in self._outboxes.items()}
             stored = Stored(self._known_name, self._incidents.announced, outboxes, self._pending)
-            if stored == written:
-                continue
+            if stored == self._saved:
+                return
             try:
-                await writer.run(partial(self._store.write, stored))
+                await self._writer.run(partial(self._store.write, stored))
             except (OSError, ValueError, FilesHang) as error:
-                if str(error) != last_error:
+                if str(error) != self._save_error:
                     _log_store_error(str(error))
-                written, last_error = None, str(error)
+                self._saved, self._save_error = None, str(error)
             else:
-                written, last_error = stored, ""
+                self._saved, self._save_error = stored, ""
 
 
 def _log_store_error(error: str) -> None:

@@ -57,7 +57,7 @@ def news_of(*scenes):
     incidents = Incidents()
     for seen in map(evidence, scenes):
         for _ in range(15):
-            incidents, news = advance(incidents, observation_of(seen, incidents, 20, 0, has_fresh_failure=False), 60)
+            incidents, news = advance(incidents, observation_of(seen, incidents, 20, 0), 60)
             if news:
                 yield news, situation_of(seen)
 
