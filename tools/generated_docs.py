@@ -16,6 +16,7 @@ import json
 import re
 import sys
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -127,7 +128,8 @@ OPEN_LABELS: Final = {
     "service": "the services, declared ones included; empty for members that match none",
     "version": "of rosterd",
     "python": "of Python",
-    "file": "the files of `tls.certificates`, or the kept `default.pem`",
+    "file": "the files of `tls.certificates`, or the kept `default.pem`; with `proxy.watch_all`, your own too",
+    "backend": "the backends that are no service",
 }
 
 
@@ -273,7 +275,11 @@ def _meaning(field: Schema) -> str:
 
 def metrics_page() -> str:
     """Return the content of `docs/reference/metrics.md`."""
-    current = MetricsCollector(Metrics(), overview_of(at_work()), (), {("nodes", "allow"): 1}).collect()
+    report = at_work()
+    if running := report.running:  # a label shows only in a sample
+        backends = {**running.backends, "other": {}}
+        report = replace(report, watches_all=True, running=replace(running, backends=backends))
+    current = MetricsCollector(Metrics(), overview_of(report), (), {("nodes", "allow"): 1}).collect()
     families = sorted(compat.with_old_metrics(current), key=_metric_name)
     return METRICS_OPENING + "".join(map(_metric_row, families))
 

@@ -67,7 +67,7 @@ def _release_options(function: Command) -> Command:
     seconds = functools.partial(click.option, metavar="SECONDS")
     options = [
         click.option("--dry-run", is_flag=True, help="Print the plan, and change nothing on the hosts"),
-        yes_option,
+        click.option("--yes", is_flag=True, help="Agree to all questions, except those about files at a new mount"),
         click.option(
             "--accept",
             "accepted",
