@@ -32,6 +32,7 @@ MANUAL: Final = [str(page.relative_to(TREE)) for page in TREE.glob("docs/**/*.md
 SHARED: Final = {
     "man/man1/rosterctl.1": "docs/man/rosterctl.1",
     "man/man1/rosterd.1": "docs/man/rosterd.1",
+    "doc/rosterd/CHANGELOG.md": "CHANGELOG.md",
     **{f"doc/rosterd/{page}": page for page in MANUAL},
     "rosterd/errors/503.http": "haproxy/errors/503.http",
     "rosterd/haproxy.cfg.j2": "haproxy/haproxy.cfg.j2",
