@@ -124,6 +124,7 @@ browser: options = $(B)
 
 test-all: ## Before a release: run every suite whole, on all versions and systems; takes hours, and needs root
 	@$(MAKE) --jobs=1 --keep-going lint docs $(filter-out unit,$(suites)) simulate matrix fresh soak PAIRS=all
+	@$(MAKE) unit T='-m "hypothesis or seeded" --hypothesis-profile ci'
 
 # SC2016 takes each `$` in single quotes for a mistake, but the scripts pass such text to other programs.
 lint: ## Check style, format, the order of imports, the types of the source, and the shell scripts

@@ -144,6 +144,7 @@ def test_snapshot_takes_data_back_after_a_failed_release_and_on_request(lab: Lab
     assert read_journal(lab, web) == ["1", *first]
 
 
+@pytest.mark.release
 def test_app_behind_nginx_is_released_undone_and_rolled_back_with_it(lab: Lab, web: Host) -> None:
     folder = shutil.copytree(PROJECTS / "wiki", web.home / "wiki")
     (folder / "compose.yaml").write_text(printed("deploys.md#an-app-behind-its-own-nginx", "yaml")[0])

@@ -101,6 +101,7 @@ def test_sites_are_served_from_several_hosts(lab: Lab) -> None:
     )
 
 
+@pytest.mark.release
 def test_survivor_gets_a_balancer_when_the_only_one_is_lost(lab: Lab) -> None:
     """The steps of docs/guide/hosts.md. `blog` stands for the sites that the lost settings may have protected."""
     web1, web2 = add_hosts(lab, "web1", "web2")

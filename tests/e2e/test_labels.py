@@ -174,6 +174,7 @@ def test_deploy_and_drain_cover_both_sites_with_sidecars(lab: Lab) -> None:
     deploy_and_drain(lab, host, "../rosterd-deploy", "docker exec shop-balancer-1 rosterd")
 
 
+@pytest.mark.release
 def test_deploy_and_drain_cover_both_sites(lab: Lab, web: Host) -> None:
     write_project(web, "shop", {"app": TWO_SITES})
     deploy_and_drain(lab, web, "rosterctl deploy", "rosterctl")
@@ -199,6 +200,7 @@ def deploy_and_drain(lab: Lab, host: Host, deploy: str, operate: str) -> None:
     assert failed(main) == failed(second) == []
 
 
+@pytest.mark.release
 def test_renamed_service_keeps_its_names_and_a_refusal_is_in_the_status(lab: Lab, web: Host) -> None:
     def status() -> dict:
         return json.loads(web.attempt("rosterctl status --json").stdout)

@@ -53,6 +53,7 @@ def test_container_has_a_bounded_log_and_gains_no_privileges(edge: Host, part: s
     assert "NoNewPrivs:\t1" in edge.docker("exec", f"rosterd-{part}", "cat", "/proc/1/status")
 
 
+@pytest.mark.release
 def test_join_names_a_balancer_that_comes_through_a_vpn(lab: Lab, edge: Host) -> None:
     far = add_host(lab, "far")
     (far.folder / "etc" / "daemon.json").write_text('{"log-opts": {"max-size": "3m"}}')
@@ -76,6 +77,7 @@ def test_join_names_a_balancer_that_comes_through_a_vpn(lab: Lab, edge: Host) ->
     assert "ct mark" not in far.run("nft list ruleset")
 
 
+@pytest.mark.release
 def test_reloaded_firewall_is_repaired_or_reported(lab: Lab, edge: Host) -> None:
     until_status(edge, None)
     edge.run("{ echo flush ruleset; nft list ruleset; } >saved.nft")

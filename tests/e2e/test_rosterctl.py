@@ -138,6 +138,7 @@ def take_down(team, checkout):
 
 
 @pytest.mark.stored_data
+@pytest.mark.release
 def test_recipes_for_a_dump_and_a_preview_work_as_printed(team):
     """The shop runs on web1 alone, which saves sending its image."""
     shop = team.laptop.check_out("shop", "recipes")

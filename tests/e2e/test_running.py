@@ -282,6 +282,7 @@ IS_PAUSED = f"docker exec {BALANCER} test -S /var/lib/rosterd/handover.sock"
 IS_TRIED = '[ "$(docker ps --quiet --filter label=com.docker.compose.oneoff=False | wc -l)" = 2 ]'
 
 
+@pytest.mark.release
 def test_failed_or_interrupted_replacement_leaves_one_balancer(lab):
     balancer = Balancer(lab.add("lb", ["rosterd-balancer"])).set_up()
     WebMachine(lab, "web1", balancer.key, [balancer.host])

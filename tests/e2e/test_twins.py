@@ -100,6 +100,7 @@ def until_logged(host: Host, event: str) -> None:
     until(lambda: event in log(), event, WITHIN_S, every_s=0.5, details=log)
 
 
+@pytest.mark.release
 def test_copy_of_a_disk_serves_only_once_it_has_replaced_the_original(lab: Lab) -> None:
     web1, web2 = add_host(lab, "web1"), add_host(lab, "web2")
     url = lead_to(web2, web1)

@@ -34,6 +34,7 @@ _SERVER = re.compile(r"^    server (?P<name>\S+) (?P<at>\S+) id \d+ weight (?P<w
 
 
 @pytest.mark.minutes
+@pytest.mark.release
 def test_file_is_valid_and_no_request_fails_when_the_daemon_is_killed_at_random_moments(tmp_path: Path) -> None:
     """The file always has one of the desired states, and HAProxy has the last one in the end.
 

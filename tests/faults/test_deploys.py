@@ -219,6 +219,7 @@ def test_roll_stops_at_the_first_node_of_which_one_service_is_dead(cluster: Clus
     assert balancer.answering(host="api") == {apis["web2"].address, apis["web3"].address}
 
 
+@pytest.mark.release
 def test_roll_waits_for_each_slow_start(cluster: Cluster) -> None:
     balancer = cluster.balancer(WEB | {"slow_start_s": 10})
     cluster.webs(3)

@@ -50,6 +50,7 @@ def stack() -> Iterator[ExitStack]:
 
 
 @pytest.mark.minutes
+@pytest.mark.release
 def test_isolated_balancer_keeps_its_servers(tmp_path: Path, stack: ExitStack) -> None:
     """Three balancers are isolated for 20, 60 and 180 s, and serve at once afterwards."""
     places = [island_balancer(stack, tmp_path / f"{cut:.0f}") for cut in CUTS_S]
