@@ -26,7 +26,7 @@ from testbed.haproxy_process import BINARY
 from testbed.versions import first_line, serf_in_path
 from tools.bench.figures import NOT_MEASURED, Figures
 from tools.bench.goals import print_goals
-from tools.bench.machine import ABOUT, SPEED, hardware, speed
+from tools.bench.machine import ABOUT, SPEED, hardware, slowdown, speed
 from tools.bench.options import Options, WrongUsage, options_of
 from tools.bench.page import published
 from tools.bench.programs import Missing
@@ -100,10 +100,11 @@ def run_all(options: Options, bench: Bench, report: Report, console: Console) ->
         if not words:
             continue
         begin, before = time.monotonic(), speed("before")
+        limit_factor = slowdown(float(before["python_before_s"]))
         for scenario in scenarios:
             for contender in filter(options.contenders.__contains__, scenario.runs):
                 console.print(f"{time.strftime('%X')} [bold]{', '.join(scenario.results)}[/bold]: {contender}")
-                for key, figures in measured(bench, scenario, contender).items():
+                for key, figures in measured(bench, scenario, contender, limit_factor).items():
                     name, _, version = key.partition("/")
                     if name.partition("_")[0] in words:
                         report.setdefault(name, {})[version or contender] = figures
@@ -112,13 +113,13 @@ def run_all(options: Options, bench: Bench, report: Report, console: Console) ->
         report[ABOUT] |= dict.fromkeys((f"{SPEED}{word}" for word in sorted(words)), conditions)
 
 
-def measured(bench: Bench, scenario: Scenario, contender: str) -> dict[str, Figures]:
+def measured(bench: Bench, scenario: Scenario, contender: str, limit_factor: float = 1.0) -> dict[str, Figures]:
     """Run a scenario with a contender. If it is not possible, fails or takes too long, the result has the reason."""
     reason = scenario.without.get(contender)
     if not reason:
         versions = 1 + len(bench.releases.get(scenario.words[0], ()))
         try:
-            with time_limit(versions * scenario.limit_s):
+            with time_limit(versions * scenario.limit_s * limit_factor):
                 return scenario.runs[contender](bench)
         except OutOfTime as error:
             bench.log(traceback.format_exc())

@@ -32,6 +32,8 @@ SPEED = "speed_"
 """The prefix of entries in a report's `about`. The scenario's name follows."""
 
 _ROWS = 20_000
+_USUAL_PYTHON_S = 0.03
+"""`python_s` of a machine for which the scenarios' time limits are written."""
 
 
 def work() -> int:
@@ -49,6 +51,11 @@ def speed(when: str) -> Figures:
     finally:
         gc.enable()
     return {f"python_{when}_s": python_s, f"start_{when}_s": _median_s(_start, time.monotonic)}
+
+
+def slowdown(python_s: float) -> float:
+    """Return the factor by which a machine with this `python_s` extends the time limits. None is shortened."""
+    return max(1.0, python_s / _USUAL_PYTHON_S)
 
 
 def hardware() -> Figures:
