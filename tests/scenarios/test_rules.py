@@ -10,8 +10,24 @@ from click.testing import CliRunner
 
 from rosterd.cli.commands import app
 from testbed.balancer import Balancer, replace
+from testbed.receivers import webhook
 from tests.support.rendering import WHOLE_TEMPLATE
 from tests.support.rules import BCRYPT, SHA_512, credentials
+
+OWN_ROUTING = """\
+defaults
+    mode http
+    timeout connect 2s
+    timeout client 30s
+    timeout server 30s
+frontend www
+    bind {{ proxy.http_bind }}
+    use_backend ROUTING
+backend nodes
+{% for server in services["nodes"].servers %}
+    {{ server.line }} check inter 200ms
+{% endfor %}
+"""
 
 
 def status_of(balancer, user="", host="balancer"):
@@ -146,6 +162,23 @@ def test_maintenance_reaches_every_balancer_without_a_reload_and_lasts(pair):
     wait_status(two, 503)
     assert one.daemon.command("maint", "--service", "nosuch").returncode == 10
     assert one.daemon.command("maint", "--service", "nodes", "web1").returncode == 2
+
+
+@pytest.mark.parametrize("routing", ["nodes", "%[req.hdr(host),map({{ proxy.hosts_file }},nodes)]"], ids=["own", "map"])
+def test_maintenance_that_the_template_ignores_is_not_reported_and_silences_nothing(tmp_path, routing):
+    with webhook() as hook, configured(tmp_path, notify={"urls": [hook.url], "after_s": 1}) as balancer:
+        balancer.edit_template(OWN_ROUTING.replace("ROUTING", routing))
+        balancer.start()
+        web = balancer.add_web()
+        wait_status(balancer, 200)
+        assert balancer.daemon.command("maint", "--service", "nodes", "--timeout", "1").returncode == 10
+        balancer.daemon.wait_event("service.maintenance_switched")
+        assert status_of(balancer) == 200
+        assert [each["maintenance"] for each in balancer.daemon.status()["services"]] == [False]
+
+        earlier = len(hook.messages)
+        web.server.kill()
+        balancer.until(lambda: any("CRITICAL" in each for each in hook.messages[earlier:]), "the alert", 60)
 
 
 def test_login_at_a_declared_auth_server_fails_no_request_in_a_reload_or_a_restart(tmp_path):

@@ -29,7 +29,7 @@ _SILENT: Final = "does not respond: its rosterd is stopped or too old; a stopped
 _OBSTACLES: Final = {
     query.SERVING: (
         f"still serves it: see `{advice.OTHER_STATUS}` there. A template with its own routing has no maintenance page, "
-        "and a copy of the shipped one needs the fragment `access`"
+        "and a copy of the shipped one needs the fragment `access`. The request stays until `ready --service` ends it"
     ),
     query.CLOSED: f"still responds with the maintenance page: see `{advice.OTHER_STATUS}` there",
     query.BY_KEY: "has `maintenance = true` in its settings: remove that",

@@ -102,7 +102,7 @@ class Control:
             departed=loop.planner.transitions.departed,
             penalties=loop.membership.penalties,
             services=revision.table.services,
-            in_maintenance=decider.in_maintenance,
+            in_maintenance=decider.closed_services,
             service_table=revision.table,
             rollbacks=self.steering.canaries.rollbacks,
             deploys=self.steering.deploys.progress(),

@@ -24,8 +24,6 @@ class Evidence:
     responses: Mapping[str, Sample]
     """The requests of each service since it was last degraded."""
     watched_files: Container[str]
-    still_open: Container[str] = ()
-    """The services for which `maint --service` has no effect, since a custom template routes by itself."""
     running: Mapping[str, Mapping[str, RunningServer]] = field(default_factory=dict)
     """By backend and name."""
 
@@ -33,9 +31,8 @@ class Evidence:
     def of(cls, survey: Survey, responses: Mapping[str, Sample], watched_files: Container[str]) -> Evidence:
         overview, status, problems = survey
         report = overview.report
-        still_open = () if report.uses_routes else report.in_maintenance
         members, running = report.table.entries, report.running.backends if report.running else {}
-        return cls(status, problems, members, overview.servers_in, responses, watched_files, still_open, running)
+        return cls(status, problems, members, overview.servers_in, responses, watched_files, running)
 
     @cached_property
     def services(self) -> Mapping[str, schema.Service]:
@@ -44,8 +41,7 @@ class Evidence:
     @cached_property
     def closed(self) -> frozenset[str]:
         """The services in maintenance, and their canaries."""
-        marked = (name for name, each in self.services.items() if each.get("maintenance"))
-        closed = frozenset(name for name in marked if name not in self.still_open)
+        closed = frozenset(name for name, each in self.services.items() if each.get("maintenance"))
         return closed.union(name for name, each in self.services.items() if wording.canary_of(each) in closed)
 
     @cached_property

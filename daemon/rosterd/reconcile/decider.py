@@ -27,6 +27,7 @@ from rosterd.proxy.config_text.parser import factors_in
 from rosterd.reconcile.decision_events import log_check_intervals, log_decision, log_stray_states
 from rosterd.reconcile.planning.outcome import Goal, Outcome, next_decision
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
+from rosterd.services.route_map import MAINTENANCE
 from rosterd.services.steering import NO_STEERING
 from rosterd.system.event_loop import LongSteps
 
@@ -116,6 +117,15 @@ class Decider:
         states = {**manual.notes.pending, **(manual.all if at_run_time else manual.shown)}
         services = self._services if states else ()
         return {key: state for key, state in states.items() if key[0] in services}
+
+    @property
+    def closed_services(self) -> frozenset[str]:
+        """Those of `in_maintenance` that the configuration closes. A custom template may have no rule for that."""
+        outcome = self._last_good_outcome
+        if outcome is None or outcome.desired.contents is None:
+            return self.in_maintenance
+        entries = outcome.desired.contents.hosts
+        return frozenset(name for name in self.in_maintenance if name + MAINTENANCE in entries)
 
     @property
     def check_interval_factors(self) -> Mapping[str, int]:

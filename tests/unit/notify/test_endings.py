@@ -4,9 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd.api.overview import overview_of
 from rosterd.api.problems.kinds import KINDS, Severity
-from rosterd.api.problems.survey import Survey
 from rosterd.api.problems.verdict import problems_of
 from rosterd.api.wording import state_of
 from rosterd.model import AdminState, RunningServer
@@ -18,9 +16,7 @@ from rosterd.notify.situation import situation_of
 from rosterd.notify.wording import message_of
 from rosterd.settings import ServiceSettings
 from rosterd.steering.error_watch import ErrorWatch
-from testbed.reports import at_work
 from tests.page.scenes import server
-from tests.support.answers import facts_answer
 from tests.support.problem_scenes import (
     DOWN,
     SCENES,
@@ -208,12 +204,6 @@ def test_closed_site_is_silent_until_it_opens(closed):
     assert [each.level for each in messages(up, closed, down)] == ["failure"]
     assert [each.level for each in messages(down, closed, down)] == ["failure", "failure"]
     assert [each.level for each in messages(down, *[closed] * 4, up)] == ["failure", WELL]
-
-
-@pytest.mark.parametrize(("uses_routes", "closed"), [(True, {"nodes"}), (False, set())])
-def test_maintenance_that_the_template_ignores_silences_nothing(uses_routes, closed):
-    report = replace(at_work(), in_maintenance=frozenset({"nodes"}), uses_routes=uses_routes)
-    assert Evidence.of(Survey(overview_of(report), facts_answer(report), ()), {}, ()).closed == closed
 
 
 def test_service_that_may_be_empty_is_silent_between_its_runs():
