@@ -16,7 +16,6 @@ import json
 import re
 import sys
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -24,7 +23,7 @@ from typing import Any, Final
 from prometheus_client import Metric
 
 from rosterd import compat
-from rosterd.admin.metrics import MetricsCollector
+from rosterd.admin.metrics import REFUSING_RULES, MetricsCollector
 from rosterd.api.overview import overview_of
 from rosterd.paths import ENV_PREFIX
 from rosterd.services.blocks import OF_BLOCK
@@ -115,7 +114,8 @@ METRICS_OPENING: Final = """\
 <!-- Made by `python -m tools.generated_docs` from telemetry/metrics.py and admin/metrics.py in daemon/rosterd. -->
 
 The [admin API](monitoring.md#admin-api) serves these metrics at `/metrics`, for Prometheus. Counters begin at zero when
-the daemon starts. No label has the name of a container, so deploys add no series.
+the daemon starts. No label has the name of a container, so deploys add no series. The label `service` covers
+declared services too, and is empty for members that match none.
 
 For requests, errors and single servers, scrape HAProxy's own `/metrics` at `proxy.stats_bind`. rosterd comes with
 [a scrape configuration, alerts and a dashboard](../monitoring/README.md).
@@ -125,7 +125,7 @@ For requests, errors and single servers, scrape HAProxy's own `/metrics` at `pro
 """
 
 OPEN_LABELS: Final = {
-    "service": "the services, declared ones included; empty for members that match none",
+    "service": "its name",
     "version": "of rosterd",
     "python": "of Python",
     "file": "the files of `tls.certificates`, or the kept `default.pem`; with `proxy.watch_all`, your own too",
@@ -275,11 +275,10 @@ def _meaning(field: Schema) -> str:
 
 def metrics_page() -> str:
     """Return the content of `docs/reference/metrics.md`."""
-    report = at_work()
-    if running := report.running:  # a label shows only in a sample
-        backends = {**running.backends, "other": {}}
-        report = replace(report, watches_all=True, running=replace(running, backends=backends))
-    current = MetricsCollector(Metrics(), overview_of(report), (), {("nodes", "allow"): 1}).collect()
+    metrics = Metrics()
+    metrics.traffic_read(retries={"nodes": 0}, waiting={"nodes": 0})  # their labels show only in a sample
+    refusals = {("nodes", rule): 1 for rule in REFUSING_RULES}
+    current = MetricsCollector(metrics, overview_of(at_work()), (), refusals).collect()
     families = sorted(compat.with_old_metrics(current), key=_metric_name)
     return METRICS_OPENING + "".join(map(_metric_row, families))
 
@@ -291,7 +290,7 @@ def _metric_name(family: Metric) -> str:
 
 def _metric_row(family: Metric) -> str:
     kind = "process" if family.name.startswith("process_") else family.type
-    labels: dict[str, list[str]] = {}
+    labels: dict[str, list[str]] = {name: [] for name in getattr(family, "_labelnames", ())}
     for sample in family.samples:
         for label in sample.labels.keys() - {"le"}:
             labels.setdefault(label, []).append(sample.labels[label])

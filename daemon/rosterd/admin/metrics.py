@@ -33,6 +33,7 @@ from rosterd.report import Report
 from rosterd.services.canaries import stand_ins
 from rosterd.telemetry.metrics import Metrics
 
+REFUSING_RULES = ("allow", "basic_auth", "forward_auth", "rate_limit", "maintenance", "ambiguous")
 NO_SERVICE = ""
 """The value of the label `service` for members that no service matches, such as the balancers."""
 
@@ -190,8 +191,7 @@ def _rules_differ(overview: Overview) -> Metric:
 
 
 def _refused(refusals: Refusals) -> Metric:
-    rules = "allow, basic_auth, forward_auth, rate_limit, maintenance, ambiguous"
-    text = f"Requests that a rule refused, since the last reload: {rules}."
+    text = f"Requests that a rule refused, since the last reload: {', '.join(REFUSING_RULES)}."
     family = CounterMetricFamily("rosterd_requests_refused", text, labels=("service", "rule"))
     for key, count in refusals.items():
         family.add_metric(key, count)
