@@ -13,9 +13,7 @@ from rosterd_ctl.checks.late_volumes import Covered, new_mounts
 from rosterd_ctl.checks.proposal import Proposal
 from rosterd_ctl.console import waiting
 from rosterd_ctl.planning.moves import Place
-from rosterd_ctl.project.model import (
-    Project,
-)
+from rosterd_ctl.project.model import Project
 from rosterd_ctl.remote.container_files import find_file, read_status
 from rosterd_ctl.remote.engine import ignore_failure
 from rosterd_ctl.remote.hosts import Host, host_named

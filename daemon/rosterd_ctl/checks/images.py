@@ -10,9 +10,7 @@ from rosterd_ctl.checks.finding import Finding
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
 from rosterd_ctl.hints import docker_on
-from rosterd_ctl.project.model import (
-    Kind,
-)
+from rosterd_ctl.project.model import Kind
 
 _EXACT_VERSION: Final = re.compile(r"\d+\.\d+\.\d+|\d{4}-\d\d-\d\d|[0-9a-f]{7}")
 """Such a tag is seldom given to a second image."""

@@ -14,9 +14,7 @@ from rosterd_ctl.checks.stored_files import is_within, new_storage, replaced_con
 from rosterd_ctl.hints import docker_on, rosterctl
 from rosterd_ctl.planning.late_copies import LateCopy
 from rosterd_ctl.planning.moves import Place
-from rosterd_ctl.project.model import (
-    Mount,
-)
+from rosterd_ctl.project.model import Mount
 from rosterd_ctl.remote.running import Container, HostState
 
 _GUIDE: Final = "docs/guide/data.md#copy-by-hand"

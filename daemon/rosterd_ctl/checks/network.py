@@ -10,13 +10,7 @@ from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
 from rosterd_ctl.hints import docker_on, rosterctl
 from rosterd_ctl.project import units
-from rosterd_ctl.project.model import (
-    Document,
-    Kind,
-    Port,
-    Project,
-    Service,
-)
+from rosterd_ctl.project.model import Document, Kind, Port, Project, Service
 from rosterd_ctl.remote.running import HostState
 
 _ALL_ADDRESSES: Final = "0.0.0.0"  # noqa: S104  it binds nothing

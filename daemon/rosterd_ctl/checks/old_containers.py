@@ -9,12 +9,7 @@ from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
 from rosterd_ctl.planning.definitions import Definitions, lenders
 from rosterd_ctl.planning.placement import owned_path, shipped_path
-from rosterd_ctl.project.model import (
-    Kind,
-    Mount,
-    Service,
-    Storage,
-)
+from rosterd_ctl.project.model import Kind, Mount, Service, Storage
 from rosterd_ctl.project.ownership import ownership_of
 from rosterd_ctl.remote.running import DETAILS, PEERS, Container, HostState
 

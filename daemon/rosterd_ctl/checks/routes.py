@@ -11,12 +11,7 @@ from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning.protections import lost_protections
 from rosterd_ctl.project.graphs import inverted
 from rosterd_ctl.project.kinds import has_route
-from rosterd_ctl.project.model import (
-    Kind,
-    Project,
-    Service,
-    project_index,
-)
+from rosterd_ctl.project.model import Kind, Project, Service, project_index
 from rosterd_ctl.remote.running import PROJECT, Container, HostState
 from rosterd_node.registrar import admission
 from rosterd_node.registrar.findings import of_labels

@@ -10,10 +10,7 @@ from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
 from rosterd_ctl.checks.routes import routes_in
 from rosterd_ctl.hints import docker_on
-from rosterd_ctl.project.model import (
-    Kind,
-    Service,
-)
+from rosterd_ctl.project.model import Kind, Service
 from rosterd_ctl.remote.running import Container, HostState
 from rosterd_ctl.remote.serving import Serving
 from rosterd_ctl.state.drift import describe_restored, drift

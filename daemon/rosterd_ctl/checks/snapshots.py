@@ -8,12 +8,7 @@ from rosterd_ctl.checks.finding import Finding
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
 from rosterd_ctl.planning.snapshot_checks import bypass, hindrances
-from rosterd_ctl.project.model import (
-    EXTENSION,
-    Kind,
-    Project,
-    Service,
-)
+from rosterd_ctl.project.model import EXTENSION, Kind, Project, Service
 
 
 def findings(proposal: Proposal) -> Iterator[Finding]:

@@ -14,12 +14,7 @@ from rosterd_ctl.planning.definitions import Definitions, lenders
 from rosterd_ctl.planning.missing_data import missing_data
 from rosterd_ctl.planning.placement import shipped_path
 from rosterd_ctl.planning.plan import Step
-from rosterd_ctl.project.model import (
-    Kind,
-    Project,
-    Service,
-    Storage,
-)
+from rosterd_ctl.project.model import Kind, Project, Service, Storage
 from rosterd_ctl.project.ownership import stays_readable
 from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.state.endpoints import Neighbours

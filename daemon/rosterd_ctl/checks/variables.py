@@ -9,10 +9,7 @@ from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
 from rosterd_ctl.planning.definitions import kept_proxy
 from rosterd_ctl.planning.placement import shipped_path
-from rosterd_ctl.project.model import (
-    Kind,
-    Service,
-)
+from rosterd_ctl.project.model import Kind, Service
 from rosterd_ctl.remote.running import Container, HostState
 
 

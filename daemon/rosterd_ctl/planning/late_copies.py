@@ -7,9 +7,7 @@ from copy import deepcopy
 from dataclasses import dataclass
 
 from rosterd_ctl.planning.moves import Place
-from rosterd_ctl.project.model import (
-    Document,
-)
+from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.running import Container
 
 

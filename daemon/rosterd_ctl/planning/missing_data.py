@@ -6,9 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import rosterctl
-from rosterd_ctl.project.model import (
-    Mount,
-)
+from rosterd_ctl.project.model import Mount
 from rosterd_ctl.remote.running import HostState
 
 
