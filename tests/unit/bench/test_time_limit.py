@@ -8,6 +8,7 @@ import psutil
 import pytest
 
 from tools.bench.__main__ import is_broken, measured
+from tools.bench.machine import slowdown
 from tools.bench.scenarios.scenario import Bench, Scenario
 from tools.bench.time_limit import OutOfTime, not_counted, time_limit
 
@@ -39,6 +40,16 @@ def test_run_that_hangs_is_a_failure_and_the_next_one_is_measured(tmp_path):
     working = Scenario(("join",), ("join",), {"quick": lambda _: {"join": {"p50_s": 1.0}}})
     assert measured(bench, working, "quick") == {"join": {"p50_s": 1.0}}
     assert signal.getitimer(signal.ITIMER_REAL) == (0, 0)
+
+
+@pytest.mark.parametrize(("python_s", "limit_s"), [(0.01, 100), (0.09, 300)])
+def test_limit_is_longer_on_a_slow_machine_and_never_shorter(tmp_path, python_s, limit_s):
+    def read_limit(_bench):
+        return {"join": {"left_s": signal.getitimer(signal.ITIMER_REAL)[0]}}
+
+    bench = Bench(tmp_path, quick=True, log=lambda _: None)
+    scenario = Scenario(("join",), ("join",), {"any": read_limit}, limit_s=100)
+    assert measured(bench, scenario, "any", slowdown(python_s))["join"]["left_s"] == pytest.approx(limit_s, abs=30)
 
 
 def test_clean_up_that_hangs_is_interrupted_too():
