@@ -135,7 +135,8 @@ class BalancerSetup:
         if not _wait(self._config_file.exists, FILE_WITHIN_S):
             raise SetupRefused("the daemon has written no configuration: `journalctl -u rosterd` says why")
         if not self.haproxy_is_ours():
-            _run("systemctl", "restart", "haproxy", problem="HAProxy does not start: `journalctl -u haproxy` says why")
+            problem = "HAProxy does not start: see the warnings above. Its journal may lack the cause, because of -q"
+            _run("systemctl", "restart", "haproxy", problem=problem)
 
 
 @contextmanager

@@ -87,6 +87,7 @@ class Capability(IntEnum):
     """Rights that the start of HAProxy may need, with the kernel's numbers."""
 
     CHOWN = 0
+    FOWNER = 3
     SETGID = 6
     SETUID = 7
     NET_BIND_SERVICE = 10

@@ -27,6 +27,9 @@ from rosterd.proxy.start_check import USER_OF_UNIT, listener_problems, needs_of,
 from rosterd.settings import ProxySettings
 
 _GROUP_OF_UNIT = "rosterd"
+_FUTURE_GID = -1
+"""Stands for that group until `rosterd init` creates it, as it does for a wheel."""
+_PROTECTED_LINKS = Path("/proc/sys/fs/protected_hardlinks")
 _QUIET = re.compile(r"""(?m)^Environment=.*[= ]-q\b""")
 
 _SPARE_FILES = 10
@@ -56,6 +59,7 @@ def start_problems(
     needs.open_files = list(map(_with_spare_files, needs.open_files))
     found = [*path_and_right_problems(needs, context, version), *_owner_problems(needs, context)]
     found += _unreadable_files(text, proxy, context)
+    found += foreign_sockets(needs, context)
     if not context.is_in_other_network:
         found += listener_problems(needs, held=None)
     return sorted(found)
@@ -71,6 +75,26 @@ def competitors(
     starts_as_root = proxy.user or proxy.group or proxy.chroot
     uid = os.geteuid() if context.uid is None else context.uid
     return list(other_listeners(text, proxy, 0 if starts_as_root else uid, version))
+
+
+def foreign_sockets(
+    needs: Needs, context: ProcessContext, protected_links: Path = _PROTECTED_LINKS
+) -> Iterator[tuple[Line, str]]:
+    """Yield each socket that another user has left, as a HAProxy does that has started as root.
+
+    HAProxy keeps a hard link to the socket that it replaces. Under systemd, Linux allows that only to the owner.
+    """
+    if context.uid is None or not context.lacks(Capability.FOWNER):
+        return
+    with suppress(OSError):  # on older kernels only root can read it
+        if protected_links.read_bytes().strip() == b"0":
+            return
+    remedy = "delete it once your old HAProxy has stopped"
+    for needed in needs.socket_files:
+        path = context.path(needed.path)
+        with suppress(OSError):
+            if path and path.is_socket() and path.lstat().st_uid != context.uid:
+                yield needed.line, f"{needed.path} belongs to another user, so HAProxy cannot replace it: {remedy}"
 
 
 def lost_logs(text: str, proxy: ProxySettings, root: Path = Path("/")) -> Iterator[tuple[Line, str]]:
@@ -111,7 +135,7 @@ def _expected_context(proxy: ProxySettings) -> ProcessContext:
         uid = gid = capabilities = None
     elif uid == 0:
         uid = number_of("user", USER_OF_UNIT)
-        gid = number_of("group", _GROUP_OF_UNIT) or number_of("group", USER_OF_UNIT)
+        gid = number_of("group", _GROUP_OF_UNIT) or _FUTURE_GID
     else:
         _, max_open_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     return _Expected(
