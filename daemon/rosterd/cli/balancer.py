@@ -99,7 +99,7 @@ def init(
     with undone_on_failure() as undo:
         if not _is_packaged():
             wheel_install.install_balancer(undo)
-        loaded, choices = load(file), replace(choices, has_ipv6_alone=_has_ipv6_alone())
+        loaded, choices = load(file), _for_this_machine(choices)
         setup = BalancerSetup(loaded.proxy.config_file, undo, share=share)
         if sys.stdin.isatty() and sys.stdout.isatty() and not setup.has_begun:
             choices = ask(choices, loaded, addresses(), input)
@@ -134,7 +134,7 @@ def show(
     of_wheel = () if _is_packaged() else (*wheel_install.node_files(), *wheel_install.balancer_files())
     files = {each.path: each.text for each in of_wheel if each.is_due}
     loaded = load(share / file.name if file in files else settings_file)
-    text, choices = files.get(file) or _text(file), replace(choices, has_ipv6_alone=_has_ipv6_alone())
+    text, choices = files.get(file) or _text(file), _for_this_machine(choices)
     if (new_text := _with_choices(text, choices, loaded)) != text:
         files[file] = new_text
     files[ROOT / DROP_IN] = _text(share / Path(PACKAGED).name)
@@ -162,6 +162,12 @@ def addresses() -> Mapping[str, str]:
         except OSError:  # there is no default route
             default = ""
     return {address: found[address] for address in sorted(found, key=lambda one: _rank(one, found[one], default))}
+
+
+def _for_this_machine(choices: Choices) -> Choices:
+    """Add what the machine decides. A balancer that is set up already keeps its way to its agent."""
+    rpc_key_file = "" if (ROOT / DROP_IN).exists() else str(wheel_install.RPC_KEY)
+    return replace(choices, has_ipv6_alone=_has_ipv6_alone(), rpc_key_file=rpc_key_file)
 
 
 def _has_ipv6_alone() -> bool:
