@@ -243,7 +243,7 @@ class RuntimeStep:
     def _update(self, service: str, server: Server, found: RunningServer) -> None:
         name = server.name
         if (service, name) in self._context.lost and found.state is AdminState.READY and not found.up:
-            self._take_out(service, name, found.weight)
+            self._take_out(service, name)
             self._act(RemoveServer(service, name))
             return
         if server.id != found.id:
@@ -266,8 +266,10 @@ class RuntimeStep:
             weight = 0
         is_added = found.check_off and not found.checked and found.state is AdminState.MAINT
         is_taken_out = state is AdminState.MAINT and server.weight == 0
+        # As in `_take_out`, a weight of 0 may be outdated. Disabling an agent check has just set it.
+        may_have_weight = is_taken_out and found.state is not state and found.agent is not AgentCheck.ON
         # The rest of an addition was cut off, or a tag asks for maintenance. With a weight, that would look manual.
-        if (is_added or is_taken_out) and weight > 0:
+        if ((is_added or is_taken_out) and weight > 0) or may_have_weight:
             self._act(SetWeight(service, name, 0))
             weight = 0
         if found.state is not state or may_be_in:
@@ -360,7 +362,7 @@ class RuntimeStep:
             self._disable_agent(service, server)
             self.waits.append(Wait(service, name, "running requests"))
         elif service in self._context.cookies and server.state is not AdminState.MAINT:
-            self._take_out(service, name, server.weight)
+            self._take_out(service, name)
             self.waits.append(Wait(service, name, "running requests"))
         elif server.weight > 0 and server.state is AdminState.READY:
             self._act(SetWeight(service, name, 0))
@@ -371,15 +373,17 @@ class RuntimeStep:
             self.waits.append(Wait(service, name, f"{sessions} running requests"))
         else:
             if server.state is not AdminState.MAINT:
-                self._take_out(service, name, server.weight)
+                self._take_out(service, name)
             if sessions > 0:
                 self._act(CutSessions(service, name, sessions))
             self._act(RemoveServer(service, name))
 
-    def _take_out(self, service: str, name: str, weight: int) -> None:
-        """Put a server into maintenance, with weight 0 so that it is not taken for a manual override."""
-        if weight > 0:
-            self._act(SetWeight(service, name, 0))
+    def _take_out(self, service: str, name: str) -> None:
+        """Put a server into maintenance, with weight 0 so that it is not taken for a manual override.
+
+        A weight that was seen as 0 is set too: HAProxy may have restarted since, with the weight of the file.
+        """
+        self._act(SetWeight(service, name, 0))
         self._act(SetState(service, name, AdminState.MAINT))
 
     def _act(self, action: Action) -> bool:

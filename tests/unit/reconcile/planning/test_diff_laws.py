@@ -383,7 +383,7 @@ def test_drain_time_begins_when_the_server_gets_no_more_requests() -> None:
     for _ in range(3 * long):
         plan = daemon.step()
         for action in plan.actions if isinstance(plan, Runtime) else ():
-            if action == SetWeight("nodes", "a", 0):
+            if action == SetWeight("nodes", "a", 0) and drained_at is None:
                 drained_at = proxy.now
             if isinstance(action, CutSessions):
                 assert drained_at is not None

@@ -397,7 +397,7 @@ def test_leaving_server_is_drained_and_then_removed() -> None:
     assert waits(plan) == [("web-1", "running requests")]
     assert waits(compare(gone, running(drained, sessions={"web-1": 2}), means)) == [("web-1", "2 running requests")]
     assert waits(compare(gone, running(drained, sessions={"web-1": 1}), means)) == [("web-1", "1 running requests")]
-    last = [SetState("nodes", "web-1", MAINT), RemoveServer("nodes", "web-1")]
+    last = [SetWeight("nodes", "web-1", 0), SetState("nodes", "web-1", MAINT), RemoveServer("nodes", "web-1")]
     assert actions(compare(gone, running(drained, sessions={"web-1": 0}), means)) == last
     busy = running(shown(server(1), weight=0, state=MAINT), sessions={"web-1": 0})
     assert actions(compare(gone, busy, means)) == [RemoveServer("nodes", "web-1")]
@@ -408,6 +408,7 @@ def test_requests_are_cut_at_the_drain_deadline() -> None:
     drained = running(shown(server(1), weight=0), sessions={"web-1": 2})
     assert actions(compare(desired(), drained, departed(1, 100.0 - DRAIN_S + 0.1))) == []
     assert actions(compare(desired(), drained, departed(1, 100.0 - DRAIN_S))) == [
+        SetWeight("nodes", "web-1", 0),
         SetState("nodes", "web-1", MAINT),
         CutSessions("nodes", "web-1", 2),
         RemoveServer("nodes", "web-1"),

@@ -263,6 +263,7 @@ def test_server_is_removed_when_the_drain_time_since_the_first_plan_is_over() ->
         (
             130.0,
             (
+                SetWeight("nodes", "web-1", 0),
                 SetState("nodes", "web-1", AdminState.MAINT),
                 CutSessions("nodes", "web-1", 2),
                 RemoveServer("nodes", "web-1"),
