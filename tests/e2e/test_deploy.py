@@ -181,6 +181,7 @@ def test_app_that_breaks_a_page_behind_an_unknown_front_is_undone(lab: Lab, web:
         until_served(lab, web, 1, "front/cart", "1")
         broken = web.attempt("cd front; VERSION=broken rosterctl deploy --yes")
         assert (broken.returncode, "front: worse than the old version" in broken.stderr) == (1, True), broken.stderr
+        assert Project(web, "front", {}, "rosterctl deploy").outcomes == ["kept", "undone"], broken.stderr
         until_served(lab, web, 1, "front/cart", "1")
         good = web.attempt("cd front; VERSION=2 rosterctl deploy --yes --watch 3")
         assert (good.returncode, "0 failed" in good.stderr) == (0, True), good.stderr

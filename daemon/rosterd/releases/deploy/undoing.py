@@ -150,9 +150,12 @@ def wait_for_old(deploy: Deploy, facts: Facts, alive: Sequence[Container]) -> De
 def retry_old(deploy: Deploy, facts: Facts) -> Decision:
     if deploy.expects_old and is_rehearsing_old(deploy, facts) and facts.now < deploy.since + REHEARSAL_S:
         return Decision(deploy)
-    if deploy.is_in_place and facts.may_be_early and facts.now < deploy.since + deploy.options.wait_s:
+    is_down = bool(facts.standings) and not facts.is_old_served
+    # In place, the site's checks may notice the workers' restart only now, and need time to pass again.
+    may_recover = deploy.is_in_place and (facts.may_be_early or is_down)
+    if may_recover and facts.now < deploy.since + deploy.options.wait_s:
         return Decision(deploy)
-    if facts.standings and not facts.is_old_served:
+    if is_down:
         return end_undo(deploy, facts, "it has stopped passing its health check")
     return end_undo(deploy, facts, next((tried.text for tried in facts.tried.values() if tried.is_worse), ""))
 
