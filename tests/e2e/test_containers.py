@@ -32,7 +32,7 @@ async def test_cluster_is_scaled_up_and_down_without_a_reload(cluster: Container
     await cluster.up("ha", "logs", "webapp", webapps=4)
     await until_served(cluster, 4)
     pid = await worker_pid(cluster.ports)
-    async with traffic(cluster):
+    async with traffic(cluster, RATE_FOR_ONE):
         for number in (8, 2):
             await cluster.scale(number)
             await until_served(cluster, number)

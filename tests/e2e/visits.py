@@ -69,9 +69,9 @@ async def last_lines(cluster: ContainerCluster) -> str:
 
 
 @asynccontextmanager
-async def traffic(cluster: ContainerCluster) -> AsyncIterator[Load]:
+async def traffic(cluster: ContainerCluster, rate: float = RATE) -> AsyncIterator[Load]:
     """Send requests meanwhile, and fail if a request failed."""
-    async with load_of(cluster) as load:
+    async with load_of(cluster, rate) as load:
         yield load
     assert failures(load.samples, 0.0, float("inf")) == ()
 
