@@ -1,7 +1,7 @@
 # Each target does its own set-up first; where all is in place that takes no time.
 .DEFAULT_GOAL := help
 suites := test unit scenarios examples packaging compat e2e faults apps pairs monitoring machines browser bench-smoke
-.PHONY: $(suites) test-all help help-all setup demo simulate images matrix haproxy serf soak fresh lint audit docs mutants bench logs lock dist deb release machine-debs clean
+.PHONY: $(suites) test-all times help help-all setup demo simulate images matrix haproxy serf soak fresh lint audit docs mutants bench logs lock dist deb release machine-debs clean
 MAKEFLAGS += --no-builtin-rules --no-print-directory
 # haproxy lies in sbin, which is not in every user's PATH.
 export PATH := $(PATH):/usr/local/sbin:/usr/sbin:/sbin
@@ -125,6 +125,10 @@ browser: options = $(B)
 test-all: ## Before a release: run every suite whole, on all versions and systems; takes hours, and needs root
 	@$(MAKE) --jobs=1 --keep-going lint docs $(filter-out unit,$(suites)) simulate matrix fresh soak PAIRS=all
 	@$(MAKE) unit T='-m "hypothesis or seeded" --hypothesis-profile ci'
+
+times: ## Renew tests/times.tsv from the tests that have run here since the last renewal; the longest files start first
+	@compose/setup test
+	@.venv/bin/python -m tests.times
 
 # SC2016 takes each `$` in single quotes for a mistake, but the scripts pass such text to other programs.
 lint: ## Check style, format, the order of imports, the types of the source, and the shell scripts

@@ -17,6 +17,7 @@ from tests import repeats
 from tests.distribution import FilesAndLongTests, long_ones_first
 from tests.forks import Forks
 from tests.shared_fixtures import SharedFixtures
+from tests.times import Stopwatch
 
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
@@ -44,7 +45,10 @@ def pytest_configure(config: pytest.Config) -> None:
     # Removed from the environment, so that the workers and the repeats themselves repeat nothing.
     if report_file := os.environ.pop(repeats.VARIABLE, ""):
         config.pluginmanager.register(repeats.Repeats(Path(report_file).absolute()))
-    uses_xdist = config.getoption("numprocesses", None) is not None or hasattr(config, "workerinput")
+    is_worker = hasattr(config, "workerinput")
+    if not is_worker:
+        config.pluginmanager.register(Stopwatch())
+    uses_xdist = config.getoption("numprocesses", None) is not None or is_worker
     is_overruled = uses_xdist or config.option.usepdb
     if config.option.forks > 0 and not is_overruled:
         config.pluginmanager.register(Forks(config.option.forks))

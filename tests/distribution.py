@@ -1,13 +1,13 @@
-"""How the tests are handed out to the workers of `make test`, `scenarios`, `examples` and `faults`.
+"""How the tests without containers are handed out to their workers.
 
 A worker takes a file at a time, so that what a module's fixture starts is started once. Files of the long folders whose
 tests share nothing are handed out test by test: a single one may take half a minute. Those folders come first, and the
-short tests of the others fill the gaps at the end. A test with the mark `minutes` comes before all others.
+short tests of the others fill the gaps at the end. Within each group, the longest by `tests.times` comes first.
 """
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -15,8 +15,13 @@ from typing import Final
 import pytest
 from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]  # xdist ships no types
 
+from tests.times import time_of
+
 TREE: Final = Path(__file__).parents[1]
-LONG: Final = tuple(f"tests/{name}/" for name in ("integration", "scenarios", "contract", "examples", "faults", "fuzz"))
+LONG: Final = tuple(
+    f"tests/{name}/"
+    for name in ("integration", "scenarios", "contract", "examples", "faults", "fuzz", "compat", "apps", "monitoring")
+)
 SHARED: Final = 'scope="module"'
 
 
@@ -48,17 +53,17 @@ def stays_together(path: str) -> bool:
 
 
 def long_ones_first(items: list[pytest.Item]) -> None:
-    """Sort collected tests: those of the long folders come before the others.
-
-    Among them, the files whose tests stay together come first, and of these the ones with most tests: if a worker began
-    such a file late, all others would wait for it at the end.
-    """
-    tests = Counter(item.nodeid.partition("::")[0] for item in items)
+    """Sort collected tests. If a worker began a long batch late, all others would wait for it at the end."""
 
     def rank(item: pytest.Item) -> tuple[bool, bool, int]:
         path = item.nodeid.partition("::")[0]
-        is_long = path.startswith(LONG)
-        together = tests[path] if is_long and stays_together(path) else 0
-        return item.get_closest_marker("minutes") is None, not is_long, -together
+        return item.get_closest_marker("minutes") is None, not path.startswith(LONG), -longest_batch_s(path)
 
     items.sort(key=rank)
+
+
+@cache
+def longest_batch_s(path: str) -> int:
+    """Return how long this file may keep one worker busy."""
+    time = time_of(path)
+    return time.total_s if stays_together(path) else time.longest_test_s
