@@ -1,4 +1,4 @@
-"""Records what a release's balancer stores outside a Docker host: its messages, and the snapshot of its Serf agent.
+"""Records what a release's balancer stores outside a Docker host: messages, manual states, snapshot and keyring.
 
     python -m tests.compat.freeze_balancer COMMIT
 
@@ -8,25 +8,40 @@ adds them to frozen/COMMIT. It needs no engine. Never edit a record.
 import json
 import sys
 import tempfile
+from base64 import b64encode
 from pathlib import Path
 
-from testbed.loopback import GOSSIP_PORT, free_address
+from testbed.loopback import GOSSIP_PORT, RPC_PORT, free_address
 from testbed.polling import until
 from testbed.receivers import webhook
 from testbed.serf_agent import SerfAgent
 from tests.compat.frozen_engine import FROZEN
-from tests.compat.releases import ShippedBalancer, install
+from tests.compat.releases import ShippedBalancer, install, output_of
 from tests.support.balancer_agent import balancer_agent, members_of
 from tests.support.clean_environment import clean_environment
 from tests.support.node_machine import KEY
 
+ROTATED_KEY = b64encode(b"the key after a rotation".ljust(32)).decode()
+PREPARE_CONTAINER = "import json, sys; from rosterd_node import container; container.prepare(json.loads(sys.argv[1]))"
+WITH_OWN_SERVER = """{% extends "rosterd:shipped" %}
+{% block backend %}
+    server sorry 127.0.0.1:9 backup
+{% endblock %}
+"""
+
 
 def record_messages(release, folder):
-    """web1 is down, and an edit was rejected for a while. One receiver has got all messages, and the other none."""
+    """web1 is down, and an edit was rejected for a while. One receiver has got all messages, and the other none.
+
+    web2 is down too, but not yet for long enough to be news.
+    """
     with webhook() as working, webhook() as failing, ShippedBalancer(folder, release) as balancer:
 
         def wait_message(words):
             balancer.until(lambda: any(words in each for each in working.messages), words, 60)
+
+        def stored():
+            return json.loads((folder / "messages.json").read_bytes())
 
         failing.status = 503
         urls = {"working": working.url, "failing": failing.url}
@@ -42,8 +57,14 @@ def record_messages(release, folder):
         for words in ("web1", "edit rejected", "message waits"):
             wait_message(words)
         balancer.edit_template(template)
-        wait_message("ENDED")
+        balancer.until(lambda: "edit rejected" not in json.dumps(stored()["announced"]), "the problem's end")
+        balancer.until(lambda: any(not each["notices"] for each in stored()["outboxes"].values()), "its message")
         balancer.until(lambda: len(balancer.daemon.events("message.sent")) == len(working.messages), "the log")
+        mark = balancer.daemon.mark()
+        overrides.write_text(overrides.read_text().replace("after_s = 3", "after_s = 600"))
+        balancer.daemon.wait_event("config.candidate_loaded", mark)
+        web2.server.kill()
+        balancer.until(lambda: stored()["pending"], "a pending problem")
         assert balancer.daemon.end() == 0
     return {"messages.json": (folder / "messages.json").read_text(), "receivers.json": json.dumps(urls) + "\n"}
 
@@ -64,11 +85,56 @@ def record_snapshots(release, folder):
     return records | {"serf-alone.snapshot": snapshot.read_text()}
 
 
+def record_manual_states(release, folder):
+    """web0 serves beside a server of the template. web1 has left while it was drained, and web2 in maintenance."""
+    with ShippedBalancer(folder, release) as balancer:
+        balancer.daemon.environ["ROSTERD_POLICY__STABLE_ADDRESSES"] = "true"
+        balancer.edit_template(WITH_OWN_SERVER)
+        balancer.start()
+        web0, web1, web2 = (balancer.add_web(name=name) for name in ("web0", "web1", "web2"))
+        balancer.wait_served(web0, web1, web2)
+        for web, state in ((web1, "drain"), (web2, "maint")):
+            balancer.succeed(release, state, "--local", web.name)
+            balancer.remove(web)
+        balancer.wait_converged()
+        assert balancer.daemon.end() == 0
+    config = balancer.haproxy.config.read_text().replace(str(folder), "/var/lib/rosterd")
+    return {
+        "manual-states.json": (folder / "manual-states.json").read_text(),
+        "haproxy.cfg": config.replace(str(release.tree), "/opt/rosterd"),
+    }
+
+
+def container_environ(volume, secret):
+    """Return the variables of a new container that stores its keyring in a volume."""
+    run = Path(tempfile.mkdtemp(dir=volume))
+    (run / "secret").write_text(secret)
+    return {
+        "NODE_RUN": str(run),
+        "NODE_LOGS": str(run / "logs"),
+        "NODE_SPOOL": str(run / "spool"),
+        "NODE_STATE": str(volume),
+        "LOGS_HOST": "",
+        "SERF_ENCRYPT_KEY_FILE": str(run / "secret"),
+        "SERF_STORED_KEYRING_FILE": str(volume / "keyring"),
+    }
+
+
+def record_keyring(release, folder):
+    """The container's secret is KEY, and its agent has changed to ROTATED_KEY."""
+    address = free_address()
+    release.python("-c", PREPARE_CONTAINER, json.dumps(container_environ(folder, KEY)))
+    with balancer_agent(folder, address, KEY, environ=release.environ | {"SERF_KEYRING_FILE": str(folder / "keyring")}):
+        for step in (f"-install={ROTATED_KEY}", f"-use={ROTATED_KEY}", f"-remove={KEY}"):
+            output_of("serf", "keys", f"-rpc-addr={address}:{RPC_PORT}", step)
+    return {name: (folder / name).read_text() for name in ("keyring", "keyring.secret-digest")}
+
+
 def freeze(commit):
     with tempfile.TemporaryDirectory() as temporary, clean_environment():
         release = install(commit, Path(temporary))
         (FROZEN / commit).mkdir(exist_ok=True)
-        for record in (record_messages, record_snapshots):
+        for record in (record_messages, record_snapshots, record_manual_states, record_keyring):
             for name, text in record(release, Path(tempfile.mkdtemp(dir=temporary))).items():
                 (FROZEN / commit / name).write_text(text, "utf-8")
 

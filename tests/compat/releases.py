@@ -19,8 +19,8 @@ from testbed.web_server import WebServer
 
 INTERFACES = Path(__file__).with_name("interfaces")
 FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = "0660f2d", "ed62265e", "3ddf5945", "d485f113", "d85450d5", "ffc7c621"
-SEVENTH, EIGHTH, NINTH = "6f6d7b23", "355c8bc4", "93adad50"
-LAST = NINTH
+SEVENTH, EIGHTH, NINTH, TENTH = "6f6d7b23", "355c8bc4", "93adad50", "123b0d65"
+LAST = TENTH
 COMMITS = sorted(file.stem for file in INTERFACES.glob("*.txt"))
 """To add a release, record its interface (interface.py), its exit codes (everyday.py), a project (freeze.py) and the
 files of a balancer (freeze_balancer.py)."""

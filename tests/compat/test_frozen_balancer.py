@@ -1,28 +1,32 @@
-"""The messages and the Serf snapshot that 0.8.0 has begun to store open whole. freeze_balancer.py has recorded them."""
+"""What the balancers of 0.8.0 and later have stored opens whole. freeze_balancer.py has recorded it."""
 
 import json
 import shutil
+from pathlib import Path
 
 import pytest
 
+from rosterd.model import AdminState
 from rosterd.notify.receivers import Receiver
 from rosterd.notify.store import Store
-from rosterd_node import serf_snapshot
+from rosterd_node import container, serf_snapshot
 from testbed.balancer import Balancer
 from testbed.loopback import free_address
 from testbed.polling import until
 from testbed.receivers import webhook
 from testbed.serf_agent import SerfAgent
+from tests.compat.freeze_balancer import PREPARE_CONTAINER, ROTATED_KEY, container_environ
 from tests.compat.frozen_engine import FROZEN, lost_in
-from tests.compat.releases import NINTH
+from tests.compat.releases import NINTH, TENTH
 from tests.support.balancer_agent import balancer_agent, members_of
 from tests.support.node_machine import KEY
 
-RECORD = FROZEN / NINTH
-MESSAGES = (RECORD / "messages.json").read_text(encoding="utf-8")
-URLS = json.loads((RECORD / "receivers.json").read_bytes())
-MEMBERS = {"lb-8bbd14": "127.77.0.4:7946", "web1": "127.77.0.5:7946"}
+MEMBERS = {
+    NINTH: {"lb-8bbd14": "127.77.0.4:7946", "web1": "127.77.0.5:7946"},
+    TENTH: {"lb-89aef2": "127.77.47.4:7946", "web1": "127.77.47.5:7946"},
+}
 
+each_record = pytest.mark.parametrize("commit", [NINTH, TENTH])
 each_snapshot = pytest.mark.parametrize("name", ["serf.snapshot", "serf-alone.snapshot"])
 
 REWRITE_MESSAGES = """
@@ -33,27 +37,34 @@ store.write(store.read())
 """
 
 
+def recorded(commit, name):
+    return (FROZEN / commit / name).read_text(encoding="utf-8")
+
+
 def id_of(url):
     return Receiver(place="", url=url).id
 
 
+@each_record
 @pytest.mark.stored_data
-def test_messages_open_whole_after_an_upgrade_and_after_a_rollback(tmp_path, installed):
-    file, store = shutil.copyfile(RECORD / "messages.json", tmp_path / "messages.json"), Store(tmp_path, tmp_path)
+def test_messages_open_whole_after_an_upgrade_and_after_a_rollback(tmp_path, commit, release):
+    file, store = Path(shutil.copy(FROZEN / commit / "messages.json", tmp_path)), Store(tmp_path, tmp_path)
+    before, urls = json.loads(file.read_bytes()), json.loads(recorded(commit, "receivers.json"))
     stored = store.read()
-    assert list(stored.outboxes) == [id_of(URLS["working"]), id_of(URLS["failing"])]
+    assert list(stored.outboxes) == [id_of(urls["working"]), id_of(urls["failing"])]
     store.write(stored)
-    assert lost_in(json.loads(file.read_bytes()), json.loads(MESSAGES)) == []
-    installed(NINTH).python("-c", REWRITE_MESSAGES, tmp_path, tmp_path)
-    assert json.loads(file.read_bytes()) == json.loads(MESSAGES)
+    assert lost_in(json.loads(file.read_bytes()), before) == []
+    release.python("-c", REWRITE_MESSAGES, tmp_path, tmp_path)
+    assert json.loads(file.read_bytes()) == before
 
 
+@each_record
 @pytest.mark.stored_data
-def test_waiting_message_is_sent_and_a_sent_one_is_not_repeated(tmp_path):
+def test_waiting_message_is_sent_and_a_sent_one_is_not_repeated(tmp_path, commit):
     with webhook() as working, webhook() as failing, Balancer(tmp_path) as balancer:
-        messages = MESSAGES
-        for recorded, url in ((URLS["working"], working.url), (URLS["failing"], failing.url)):
-            messages = messages.replace(id_of(recorded), id_of(url))
+        messages, urls = recorded(commit, "messages.json"), json.loads(recorded(commit, "receivers.json"))
+        for old_url, url in ((urls["working"], working.url), (urls["failing"], failing.url)):
+            messages = messages.replace(id_of(old_url), id_of(url))
         (tmp_path / "messages.json").write_text(messages, encoding="utf-8")
         balancer.write_settings({"notify": {"urls": [working.url, failing.url], "after_s": 600}})
         balancer.start()
@@ -64,19 +75,59 @@ def test_waiting_message_is_sent_and_a_sent_one_is_not_repeated(tmp_path):
         assert working.attempts == 0
 
 
+@each_record
 @each_snapshot
 @pytest.mark.stored_data
-def test_snapshot_has_the_last_members(name):
-    assert serf_snapshot.read(RECORD / name) == MEMBERS
+def test_snapshot_has_the_last_members(commit, name):
+    assert serf_snapshot.read(FROZEN / commit / name) == MEMBERS[commit]
 
 
 @each_snapshot
 def test_agent_finds_the_member_of_a_snapshot(tmp_path, name):
     address = free_address()
     with SerfAgent(free_address(), tmp_path / "web1", name="web1", encrypt_key=KEY) as web:
-        now = {MEMBERS["lb-8bbd14"]: f"{address}:7946", MEMBERS["web1"]: web.gossip}
-        lines = [line.split(" ") for line in (RECORD / name).read_text(encoding="utf-8").splitlines()]
+        now = {MEMBERS[NINTH]["lb-8bbd14"]: f"{address}:7946", MEMBERS[NINTH]["web1"]: web.gossip}
+        lines = [line.split(" ") for line in recorded(NINTH, name).splitlines()]
         snapshot = "".join(" ".join(now.get(word, word) for word in line) + "\n" for line in lines)
         (tmp_path / "snapshot").write_text(snapshot, encoding="utf-8")
         with balancer_agent(tmp_path, address, KEY):
             until(lambda: "web1" in members_of(address), "the remembered member")
+
+
+# --- What 0.9.0 has added ---------------------------------------------------------------------------------------------
+
+
+@pytest.mark.stored_data
+def test_members_return_with_their_manual_states(tmp_path):
+    file, before = tmp_path / "manual-states.json", json.loads(recorded(TENTH, "manual-states.json"))
+    for row in before["servers"]:
+        row["address"] = free_address()
+    file.write_text(compact := json.dumps(before))
+    with Balancer(tmp_path, {"policy": {"stable_addresses": True}}) as balancer:
+        balancer.start()
+        for row in before["servers"]:
+            balancer.add_web(row["address"], row["server"])
+        balancer.until(lambda: balancer.running_names() >= {"web1", "web2"}, "both servers")
+        balancer.wait_converged()
+        assert balancer.running_server("web1").state is AdminState.DRAIN
+        assert balancer.running_server("web2").state is AdminState.MAINT
+        balancer.until(lambda: file.read_text() != compact, "the daemon to write the file")
+        assert lost_in(json.loads(file.read_bytes()), before) == []
+
+
+@pytest.mark.stored_data
+def test_only_the_own_servers_of_a_stored_configuration_serve_at_a_start(tmp_path):
+    file = Path(shutil.copy(FROZEN / TENTH / "haproxy.cfg", tmp_path))
+    container.disable_stored_servers(tmp_path)
+    servers = [line.split() for line in file.read_text().splitlines() if line.startswith("    server ")]
+    assert {words[1]: words[-1] for words in servers[-2:]} == {"sorry": "backup", "web0": "disabled"}
+
+
+@pytest.mark.stored_data
+def test_rotated_key_outlives_an_upgrade_and_a_rollback(tmp_path, installed):
+    for name in ("keyring", "keyring.secret-digest"):
+        shutil.copy(FROZEN / TENTH / name, tmp_path)
+    of_agent = Path(container.prepare(container_environ(tmp_path, KEY))["SERF_KEYRING_FILE"])
+    assert json.loads(of_agent.read_bytes()) == [ROTATED_KEY]
+    installed(TENTH).python("-c", PREPARE_CONTAINER, json.dumps(container_environ(tmp_path, KEY)))
+    assert json.loads((tmp_path / "keyring").read_bytes()) == [ROTATED_KEY]

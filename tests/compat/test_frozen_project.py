@@ -27,7 +27,7 @@ from rosterd_ctl.state.history_format import parse_history, text_of
 from rosterd_ctl.state.survey import survey
 from rosterd_node.hosts.config import read_stored
 from tests.compat.frozen_engine import CHECKOUT, FROZEN, Record, content_of, frozen_engine, lost_in
-from tests.compat.releases import EIGHTH, NINTH, PRESENT, SEVENTH, SIXTH, sparing
+from tests.compat.releases import EIGHTH, NINTH, PRESENT, SEVENTH, SIXTH, TENTH, sparing
 from tests.support.plans import CheckedPlan
 
 pytestmark = pytest.mark.stored_data
@@ -46,6 +46,12 @@ import pathlib, sys
 {imports}
 for file in map(pathlib.Path, sys.argv[1:]):
     file.write_text(text_of(history_in(file.read_bytes(), file.name)), "utf-8")
+"""
+
+ADD_LATE_COPY = """
+import sys
+from rosterd_ctl.state.ledger import parse_ledger, text_of
+print(text_of(parse_ledger(sys.argv[1].encode(), "the record").with_late_copy("pages", "wiki_uploads on web1")))
 """
 
 
@@ -235,6 +241,14 @@ def test_ledger_opens_whole(record):
     before = json.loads(content)
     assert all(before[key] for key in ("attempt", "urls", "replicas", "retired", "data", "down_after"))
     assert lost_in(json.loads(ledger.text_of(ledger.parse_ledger(content, "the record"))), before) == []
+
+
+def test_ledger_keeps_the_late_copies_of_a_release(installed):
+    """No recorded project has one, so the code of 0.9.0 adds it to a recorded ledger."""
+    content = installed(TENTH).python("-c", ADD_LATE_COPY, wiki_file(FROZEN / NINTH, "ledger.json"))
+    read = ledger.parse_ledger(content.encode(), "the record")
+    assert read.attempt.late_copies == {"pages": ("wiki_uploads on web1",)}
+    assert lost_in(json.loads(ledger.text_of(read)), json.loads(content)) == []
 
 
 @with_the_wiki

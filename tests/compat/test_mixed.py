@@ -14,6 +14,7 @@ from tests.compat.releases import (
     SECOND,
     SEVENTH,
     SIXTH,
+    TENTH,
     ShippedBalancer,
     sparing,
 )
@@ -54,7 +55,7 @@ def test_balancer_of_a_release_drains_a_new_node(tmp_path, release):
     check_states(tmp_path, release, [PRESENT])
 
 
-@pytest.mark.parametrize("commit", sparing([SECOND, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH]))
+@pytest.mark.parametrize("commit", sparing([SECOND, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH]))
 def test_balancers_of_two_releases_respond_to_each_other(tmp_path_factory, installed, commit):
     """The first release has no queries between balancers."""
     earlier = installed(commit)
