@@ -109,8 +109,9 @@ HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["python3", "-S", 
 # This Python has a newer supervisord than Debian's, which starts sooner and takes less memory.
 ENTRYPOINT ["/opt/venv/bin/python", "-m", "rosterd_node.container"]
 CMD ["haproxy/supervisord.conf"]
-# It can take over the ports of a running balancer.
-LABEL org.rosterd.handover=1
+# It can take over the ports of a running balancer. With the second label, it also compares their servers first, and
+# lets its own successor count its requests.
+LABEL org.rosterd.handover=1 org.rosterd.handover.checks=1
 ARG VERSION=dev
 ARG REVISION=
 LABEL org.opencontainers.image.title="rosterd balancer" \

@@ -113,6 +113,7 @@ class Report:
     full_disks: tuple[str, ...] = ()
     """The balancer's folders that are on a full disk."""
     stale_mounts: tuple[StaleMount, ...] = ()
+    paused_containers: tuple[str, ...] = ()
     own_name: str = ""
     """The Serf name of the local agent; empty until it has responded."""
     settings_digest: str = ""

@@ -99,6 +99,7 @@ REGISTRAR_LOG = own_log("rosterd-registrar")
 
 INIT_HOST = Command(("rosterd-host", "init"), ("setup",))
 UPDATE_HOST = Command(("rosterd-host", "up"), ("setup",))
+REPLACE = Command(("./replace",), ("setup",))
 
 DEPLOY = Command(("rosterd-deploy",), ("deploy",))
 START_PROJECT = Command(("docker", "compose", "up", "-d"), ("deploy",))

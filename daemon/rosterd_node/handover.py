@@ -1,7 +1,8 @@
 """`python -m rosterd_node.handover STEP`: the steps of an upgrade that run inside a balancer's container.
 
 `hosts/upgrade.py` has their order. It sends this file's text to the containers, so that one of any release since 0.4.0
-can take part. The file therefore imports only the standard library. A step that fails prints why, and exits with 1.
+can take part, and `examples/own-config/replace` copies it from this path. The file therefore imports only the standard
+library. A step that fails prints why, and exits with 1.
 """
 
 from __future__ import annotations
@@ -12,12 +13,14 @@ import json
 import os
 import re
 import select
+import shutil
 import signal
 import socket
 import subprocess
 import sys
 import time
 from collections import Counter
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +32,11 @@ MAX_EXITS = 3
 """The daemon's first start fails if HAProxy is slow to take the sockets, since the state directory is still locked."""
 ANSWER_WITHIN_S = 5.0
 POLL_S = 0.05
+
+OUTGOING = "outgoing"
+"""A folder of the state volume, which `outgoing.py` reads. It has a folder for each container, with these two files."""
+MASTER_SOCKET = "master.sock"
+RETIRED = "retired"
 
 _COUNT_BYTES = 4
 _MAX_DESCRIPTORS = 253
@@ -56,6 +64,13 @@ def accepts_settings() -> None:
 def pause() -> None:
     """Free the state directory and the ports of the daemon and of Serf. HAProxy goes on serving."""
     _supervisorctl("stop", "rosterd", "serf")
+    _announce()
+
+
+def is_paused() -> None:
+    """Fail unless `pause` has been run, and not been undone."""
+    if not is_locked(_own_folder()):
+        raise StepError("it is not paused")
 
 
 def offer() -> None:
@@ -100,7 +115,10 @@ def _relay_sockets(taker: socket.socket) -> bool:
             if not data:
                 break
             try:
-                socket.send_fds(taker, [data], [blank.fileno() if _has_file(each) else each for each in descriptors])
+                for file in filter(None, map(_file_of, descriptors)):
+                    _keep_socket_file(file)
+                # The other container may not see a socket's file, so its HAProxy has to bind one of its own.
+                socket.send_fds(taker, [data], [blank.fileno() if _file_of(each) else each for each in descriptors])
             finally:
                 for each in descriptors:
                     os.close(each)
@@ -108,21 +126,21 @@ def _relay_sockets(taker: socket.socket) -> bool:
     return is_taken
 
 
-def _has_file(descriptor: int) -> bool:
-    """The other container cannot see the file of such a socket, so its HAProxy has to bind one of its own."""
-    with socket.socket(fileno=os.dup(descriptor)) as listener:
-        return isinstance(listener.getsockname(), str)  # an abstract name is bytes, and an IP address a tuple
-
-
 def resume() -> None:
     """Undo `pause` and `offer`."""
     _offer().unlink(missing_ok=True)
+    _restore_socket_files()
+    shutil.rmtree(_own_folder(), ignore_errors=True)
     _supervisorctl("start", "serf", "rosterd")
 
 
 def retire() -> None:
     """Have HAProxy finish its connections as after a reload, and then end the container for good."""
     (_run() / "retired").touch()
+    with contextlib.suppress(OSError):  # a full disk is no reason to cut the connections
+        _forget_socket_files()
+        _announce()
+        (_own_folder() / RETIRED).touch()
     supervisord = int((_run() / "supervisord.pid").read_text(encoding="ascii"))
     master = _supervisorctl("pid", "haproxy").strip()
     if master.isdecimal() and int(master):
@@ -131,7 +149,112 @@ def retire() -> None:
             os.kill(int(master), signal.SIGUSR1)
             _continue_in_background()
             select.select([ended], [], [])
+    shutil.rmtree(_own_folder(), ignore_errors=True)
     os.kill(supervisord, signal.SIGTERM)
+
+
+# --- the files of its sockets, which the new HAProxy replaces in each folder that both containers mount ----------
+
+
+def _file_of(descriptor: int) -> Path | None:
+    """Return the file of a listener, if it has one. HAProxy binds a temporary name, and renames that."""
+    with socket.socket(fileno=os.dup(descriptor)) as listener:
+        name = listener.getsockname()  # an abstract name is bytes, and an IP address a tuple
+    return Path(re.sub(r"\.\d+\.tmp$", "", name)) if isinstance(name, str) else None
+
+
+def _keep_socket_file(file: Path) -> None:
+    """Give the file a second name. A reload would not make it again, since it passes the open socket on."""
+    with contextlib.suppress(OSError), _kept_list().open("a", encoding="utf-8") as kept:  # it may have been deleted
+        _second_name(file).unlink(missing_ok=True)
+        _second_name(file).hardlink_to(file)
+        kept.write(f"{file}\n")
+
+
+def _restore_socket_files() -> None:
+    for file in _kept_files():
+        # After a restart, the kept socket is dead, and HAProxy has made a new one.
+        with contextlib.suppress(OSError), _connect(_second_name(file)):
+            _second_name(file).replace(file)
+    _forget_socket_files()
+
+
+def _forget_socket_files() -> None:
+    for file in _kept_files():
+        _second_name(file).unlink(missing_ok=True)
+    _kept_list().unlink(missing_ok=True)
+
+
+def _kept_files() -> list[Path]:
+    return list(map(Path, _kept_list().read_text(encoding="utf-8").splitlines())) if _kept_list().exists() else []
+
+
+def _kept_list() -> Path:
+    return _runtime_socket().with_name("kept-sockets")
+
+
+def _second_name(file: Path) -> Path:
+    return Path(f"{file}.kept")
+
+
+# --- its folder, through which the next daemon counts its requests ----------------------------------------------
+
+
+def _announce() -> None:
+    """Make this container's folder, and relay HAProxy's master socket there for as long as the folder exists."""
+    for folder in (_state() / OUTGOING).glob("*"):
+        if not is_locked(folder):
+            shutil.rmtree(folder, ignore_errors=True)
+    if is_locked(_own_folder()):
+        return
+    path = _own_folder() / MASTER_SOCKET
+    with locked_folder(path.parent), socket.create_server(str(path), family=socket.AF_UNIX) as server:
+        in_background(lambda: _relay_master(server, path))
+
+
+def _relay_master(server: socket.socket, path: Path) -> None:
+    server.settimeout(STEADY_S)
+    while path.exists():
+        with contextlib.suppress(OSError), server.accept()[0] as client, _connect(_run() / MASTER_SOCKET) as master:
+            client.settimeout(ANSWER_WITHIN_S)
+            for source, target in ((client, master), (master, client)):
+                while data := source.recv(_MAX_BYTES):
+                    target.sendall(data)
+                target.shutdown(socket.SHUT_WR)
+
+
+def _own_folder() -> Path:
+    """Return the folder with this container's short id. In the host's network, only the mounts show that id."""
+    mounts = Path("/proc/self/mountinfo").read_text(encoding="latin-1")
+    found = re.search(r"/([0-9a-f]{12})[0-9a-f]{52}/\S* /etc/hostname ", mounts)
+    return _state() / OUTGOING / (found[1] if found else str(_run().stat().st_ino))
+
+
+@contextlib.contextmanager
+def locked_folder(folder: Path) -> Iterator[None]:
+    """Make a private folder, and lock it. A process that is forked meanwhile keeps the lock until it ends."""
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def is_locked(folder: Path) -> bool:
+    """Return whether a process of any container holds the lock of `locked_folder`."""
+    try:
+        descriptor = os.open(folder, os.O_RDONLY)
+    except FileNotFoundError:
+        return False
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    finally:
+        os.close(descriptor)
+    return False
 
 
 # --- the new balancer -------------------------------------------------------------------------------------------
@@ -225,13 +348,28 @@ def _continue_in_background() -> None:
     """Report success to the caller, who waits for the end of this process and of its output."""
     if os.fork():
         os._exit(0)
+    _close_output()
+
+
+def in_background(work: Callable[[], None]) -> None:
+    """Run a function in a process that outlives this step."""
+    if os.fork():
+        return
+    try:
+        _close_output()
+        work()
+    finally:
+        os._exit(0)
+
+
+def _close_output() -> None:
     nowhere = os.open(os.devnull, os.O_RDWR)
     for descriptor in (0, 1, 2):
         os.dup2(nowhere, descriptor)
 
 
 def main(name: str) -> None:
-    steps = (is_serving, accepts_settings, pause, offer, resume, retire, is_offered, await_ready)
+    steps = (is_serving, accepts_settings, pause, is_paused, offer, resume, retire, is_offered, await_ready)
     try:
         {step.__name__: step for step in steps}[name]()
     except (StepError, OSError, subprocess.TimeoutExpired) as error:

@@ -46,9 +46,9 @@ class NodeUpdate:
     ready: Callable[[Sequence[str]], Awaitable[None]]
     within_s: float
 
-    async def take_out(self, names: Sequence[str], *, close: bool = False) -> None:
+    async def take_out(self, names: Sequence[str], *, close: bool = False, lenient: bool = False) -> None:
         await self.drain(names)
-        await self.waiter.idle(names, self.within_s, close=close)
+        await self.waiter.idle(names, self.within_s, close=close, lenient=lenient)
 
     async def check(self, names: Sequence[str], since: float) -> None:
         await self.waiter.back(names, since, self.within_s, drained=True)

@@ -17,11 +17,15 @@ from rosterd_node import stored_keyring
 from rosterd_node.agent_settings import keys_of, read_small_file
 from rosterd_node.container import FALSE, STABLE_ADDRESSES
 from rosterd_node.handover import StepError
+from rosterd_node.outgoing import UNKNOWN_ID, find_outgoing
+from rosterd_node.served_backends import served_backends
+from rosterd_node.stand_in import stand_in
 from rosterd_node.tags import BALANCER
 
 MEMBERS_WITHIN_S = 40.0
 """The agent tries one seed at a time, and each silent one holds it for 10 s."""
 POLL_S = 0.5
+RENDER_WITHIN_S = 120.0
 
 
 def can_take_over() -> None:
@@ -65,6 +69,34 @@ def _key_at_start(environ: Mapping[str, str]) -> str | None:
     return None
 
 
+def keeps_servers() -> None:
+    """Fail if a service would lose all of its members in a container like this one.
+
+    The input is the old container's `rosterd members --json`, and then the configuration that it renders for them.
+    """
+    given = sys.stdin.buffer.read().decode(errors="replace")
+    _, end = json.JSONDecoder().raw_decode(given)
+    members, old_config = given[:end], given[end:]
+    names = alive_nodes(members)
+    served = served_backends(old_config, names)
+    if not served:
+        sys.stderr.write("warning: no member has a server now, so the new container's servers are not checked\n")
+        return
+    rendered = _render(members)
+    if rendered.returncode:
+        raise StepError(f"{rendered.stderr}the new container cannot render a configuration for the running members")
+    if lost := served - served_backends(rendered.stdout, names):
+        # The warnings say why each member is left out.
+        raise StepError(f"{rendered.stderr}in the new container, no member would serve {', '.join(sorted(lost))}")
+
+
+def _render(members: str) -> subprocess.CompletedProcess[str]:
+    command = ("rosterd", "render", "--members", "-")
+    return subprocess.run(  # noqa: S603
+        command, input=members, capture_output=True, errors="replace", timeout=RENDER_WITHIN_S, check=False
+    )
+
+
 def await_members() -> None:
     """Wait until the daemon sees the cluster. The input is the old container's `rosterd members --json`."""
     before = alive_nodes(sys.stdin.read())
@@ -76,6 +108,14 @@ def await_members() -> None:
                 "one saw: check ADDRESS and SEEDS in .env"
             )
         time.sleep(POLL_S)
+    _account_for_old_container()  # the script of 0.9.0 runs no later step
+
+
+def _account_for_old_container() -> None:
+    state = Path(os.environ["NODE_STATE"])
+    is_known = any(not each.is_retired or each.container == UNKNOWN_ID for each in find_outgoing(state))
+    if not is_known:
+        stand_in(state, Path(os.environ["NODE_RUN"]))
 
 
 def alive_nodes(members_json: str) -> frozenset[str]:
@@ -95,7 +135,7 @@ def _members() -> str:
 
 
 def main(name: str) -> None:
-    steps = (can_take_over, await_members)
+    steps = (can_take_over, keeps_servers, await_members)
     try:
         {step.__name__: step for step in steps}[name]()
     except (StepError, OSError, ValueError, subprocess.TimeoutExpired) as error:

@@ -2,7 +2,8 @@
 
 Each balancer decides whether a node is idle or back; rosterd/serf/server_use_query.py has the wire format.
 
-- A node is idle when it is so on every balancer.
+- A node is idle when it is so on every balancer. Requests that a balancer cannot count hold up a drain. A deploy or
+  a roll only warns of them, since a retired container may stay for hours.
 - It is back when it is so on every balancer, by health checks that began after the command, and some balancer has a
   service for it. The time of its slow start is added to the wait.
 - A balancer without a verdict is unknown, which is neither, unless the operator skips it. Queries can be lost, so they
@@ -14,7 +15,7 @@ from __future__ import annotations
 import asyncio
 import json
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from rosterd_node import advice
@@ -51,6 +52,7 @@ class Verdict:
     slow_start_s: float = 0.0
     is_older: bool = False
     check_status: int = 0
+    uncounted: bool = False
 
     @property
     def accepts(self) -> bool:
@@ -100,7 +102,8 @@ def verdict_in(response: str | bytes) -> Verdict:
         } if _are_valid(sessions, checked_s, services, slow_start_s):
             reasons = printable(not_idle), printable(unhealthy), printable(not_back)
             status = fields["check_status"] if isinstance(fields.get("check_status"), int) else 0
-            return Verdict("", serves, sessions, *reasons, checked_s, services, slow_start_s, check_status=status)
+            verdict = Verdict("", serves, sessions, *reasons, checked_s, services, slow_start_s)
+            return replace(verdict, check_status=status, uncounted=fields.get("uncounted") is True)
         case {"serves": bool(serves), "sessions": int(sessions)} if "not_idle" not in fields and _are_valid(sessions):
             in_use = f"{sessions} in progress" if sessions else "still serves it" if serves else ""
             return Verdict("", serves, sessions, in_use, not_back="" if serves else NOT_SERVED, is_older=True)
@@ -121,6 +124,16 @@ def not_idle(verdicts: Mapping[str, Verdict], skipped: Collection[str]) -> list[
     """Return why the node is not idle, by balancer; nothing if it is."""
     in_use = (f"{name}: {verdict.not_idle}" for name, verdict in verdicts.items() if verdict.not_idle)
     return [*_unknown(verdicts, skipped), *in_use]
+
+
+def only_counted(verdicts: Mapping[str, Verdict]) -> dict[str, Verdict]:
+    """Return the verdicts as if there were no requests but those that the balancers can count."""
+    return {name: replace(each, not_idle="") if each.uncounted else each for name, each in verdicts.items()}
+
+
+def uncounted_warnings(verdicts: Mapping[str, Verdict]) -> list[str]:
+    """Return a line for each reason that `only_counted` leaves out."""
+    return [f"warning: going on, although {name} {each.not_idle}" for name, each in verdicts.items() if each.uncounted]
 
 
 def not_back(
@@ -177,11 +190,14 @@ class Waiter:
         """Wait until every balancer gives a verdict on the nodes, whichever it is."""
         await self._judged(QUERY, names, lambda verdicts, _: list(_unknown(verdicts, self.skipped)), lambda: SETTLE_S)
 
-    async def idle(self, names: Sequence[str], within_s: float, *, close: bool = False) -> None:
-        """Wait until the nodes are idle; with `close`, close the connections that are left when the time is over."""
+    async def idle(self, names: Sequence[str], within_s: float, *, close: bool = False, lenient: bool = False) -> None:
+        """Wait until the nodes are idle; with `close`, close the connections that are left when the time is over.
+
+        A `lenient` wait only warns of requests that cannot be counted.
+        """
 
         def judge(verdicts: Mapping[str, Verdict], _: float) -> list[str]:
-            return not_idle(verdicts, self.skipped)
+            return not_idle(only_counted(verdicts) if lenient else verdicts, self.skipped)
 
         try:
             await self._judged(QUERY, names, judge, lambda: within_s)
@@ -190,6 +206,8 @@ class Waiter:
                 raise
             self.show(f"{', '.join(names)}: closing the connections that are left")
             await self._judged(CLOSE, names, judge, lambda: SETTLE_S)
+        for warning in sorted({line for name in names for line in uncounted_warnings(self.last.get(name, {}))}):
+            self.show(warning)
 
     async def back(self, names: Sequence[str], since: float, within_s: float, *, drained: bool = False) -> None:
         """Wait until the nodes are back, by checks that began after `since` on the monotonic clock.

@@ -2,6 +2,7 @@
 
 - Idle: no worker, old or new, has a request on the node or can still send it one. Where a template's own
   `cookie` or `stick` rule leads clients to a drained server, none of them has come for `STICKY_QUIET_S`.
+  The workers of a container that this one has replaced count as old ones.
 - Healthy: in each of the node's services, its last health check has passed.
 - Back: it is healthy and in the traffic, is not ejected, and its slow start is over.
 
@@ -20,10 +21,12 @@ from rosterd.model import AdminState, Entry, Member, Quarantined, RunningServer,
 from rosterd.model.member import ServerUse
 from rosterd.model.running import CheckFailure
 from rosterd.model.server import Options, ProxyOptions
+from rosterd.proxy.outgoing_use import OutgoingUse
 from rosterd.proxy.runtime_api.stats import FAILURES_BY_NAME, PASSED_NAMES
 from rosterd.proxy.server_use import ServerStat, WorkerUse
 from rosterd.report import Report
 from rosterd.settings import ServiceSettings
+from rosterd_node.outgoing import describe_pause
 from rosterd_node.sites import further_sites, service_of
 from rosterd_node.tags import is_unhealthy
 
@@ -106,6 +109,17 @@ def use_of(
         slow_start_s=max((each.slow_start_s for each in services), default=0.0),
         check_status=min(filter(None, (_failing_status(report, stat) for stat in stats.values())), default=0),
     )
+
+
+def with_outgoing(use: ServerUse, containers: Sequence[OutgoingUse]) -> ServerUse:
+    """Return the verdicts with what the counts do not show: a container that is only paused, or cannot be read."""
+    if paused := [each.outgoing.container for each in containers if not each.outgoing.is_retired]:
+        return replace(use, not_idle=describe_pause(paused[0]))
+    unread = [each.outgoing.container for each in containers if each.workers is None]
+    if use.not_idle or not unread:
+        return use
+    reason = f"cannot count the requests in the retired container {unread[0]}, until that ends or you stop it"
+    return replace(use, not_idle=reason, uncounted=True)
 
 
 def _failing_status(report: Report, stat: ServerStat) -> int:

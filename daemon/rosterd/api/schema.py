@@ -1121,6 +1121,8 @@ class Facts(TypedDict):
     """The folders of this balancer whose disk has no space or no inodes left."""
     stale_mounts: list[StaleMount]
     """Files that are mounted alone, and that the host has replaced since, so that no edit of them arrives."""
+    paused_containers: list[str]
+    """The ids of this balancer's other containers that take requests without a daemon, until a replacement ends."""
     deploys: list[Deploy]
     """Deploys that are running, or were left unfinished."""
     rule_differences: list[RuleDifference]

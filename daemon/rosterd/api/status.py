@@ -553,6 +553,7 @@ def status_frame(
         "crashing": crashing_answer(report),
         "full_disks": list(report.full_disks),
         "stale_mounts": [{"file": each.file, "renamed_to": each.renamed_to} for each in report.stale_mounts],
+        "paused_containers": list(report.paused_containers),
         "deploys": [_deploy(each) for each in report.deploys],
         "rule_differences": list(overview.rule_differences),
         "unused_tags": unused_tags_answer(report),

@@ -51,6 +51,9 @@ FIRST_WITH_SWITCH: Final = (0, 4)
 SWITCH_BACK_S: Final = 10.0
 """How long a switch back is repeated for a balancer that misses it. That also renews the lock of a dead client."""
 
+_AWAIT_HEALTH: Final = (DeployStep.AWAIT, DeployStep.RESUME)
+"""The other steps that ask for verdicts wait for idle containers."""
+
 
 def begin_now(request: Request, terms: Terms) -> Deploy:
     return first_state(request, terms, secrets.token_hex(4), secrets.token_hex(4), time.time())
@@ -87,6 +90,8 @@ class Driver:
                 engines = replace(engines, is_interrupted=True)
             decision = advance(before, replace(facts, engines=engines, are_engines_fresh=is_fresh))
             self.deploy, is_fresh = decision.deploy, False
+            if decision.deploy.step is not before.step:  # the wait is over
+                decision = replace(decision, messages=(*facts.warnings, *decision.messages))
             show(decision)
             if decision.commands or decision.exit_code is not None:
                 return decision
@@ -168,6 +173,7 @@ class _Balancers:
             older=tuple(each.node for each in older),
             problems=list(_problems(deploy, uses)),
             findings=_findings(deploy, uses),
+            warnings=_warnings(deploy, uses),
             check_statuses=frozenset(use.check_status for found in uses.values() for use in found.values()) - {0},
             tried=await self._try(deploy, standings),
             worse_on_older=await self._worse_on_older(deploy, members, older),
@@ -240,14 +246,17 @@ class _Balancers:
 
 def _problems(deploy: Deploy, uses: Mapping[str, Mapping[str, verdicts.Verdict]]) -> Iterator[str]:
     for node, found in uses.items():
-        if deploy.step in (
-            DeployStep.AWAIT,
-            DeployStep.RESUME,
-        ):  # each check of these members has begun after their start
+        if deploy.step in _AWAIT_HEALTH:  # each check of these members has begun after their start
             reasons = verdicts.not_back(found, deploy.options.skipped, math.inf, drained=True)
         else:
-            reasons = verdicts.not_idle(found, deploy.options.skipped)
+            reasons = verdicts.not_idle(verdicts.only_counted(found), deploy.options.skipped)
         yield from _of_container(node, reasons, found)
+
+
+def _warnings(deploy: Deploy, uses: Mapping[str, Mapping[str, verdicts.Verdict]]) -> list[str]:
+    if deploy.step in _AWAIT_HEALTH:
+        return []
+    return sorted({line for found in uses.values() for line in verdicts.uncounted_warnings(found)})
 
 
 def _findings(deploy: Deploy, uses: Mapping[str, Mapping[str, verdicts.Verdict]]) -> list[str] | None:

@@ -263,5 +263,16 @@ def ask_daemon(settings_file: Path | None, path: str, within_s: float = DEADLINE
     try:
         return ask(admin_of(settings_file), path, within_s)
     except DaemonUnreachable:
+        if pause := _pause_of_replacement():
+            raise DaemonUnreachable(pause) from None
         checked_admin_of(settings_file)
         raise
+
+
+def _pause_of_replacement() -> str:
+    """Return the message for a container whose daemon a replacement has stopped; empty if there is none."""
+    from rosterd_node.outgoing import describe_pause, find_paused  # noqa: PLC0415  a query that succeeds needs neither
+
+    with contextlib.suppress(KeyError, OSError):  # outside a container, or as another user
+        return "; ".join(map(describe_pause, find_paused(Path(os.environ["NODE_STATE"]))))
+    return ""

@@ -11,6 +11,7 @@ from rosterd import __version__
 from rosterd.certificates.other_certificates import OtherCertificates
 from rosterd.certificates.provider import CertificateProvider
 from rosterd.daemon.disk_watch import DiskWatch
+from rosterd.daemon.handover_watch import HandoverWatch
 from rosterd.daemon.lifecycle import Part
 from rosterd.daemon.mount_watch import MountWatch
 from rosterd.daemon.notifications import Notifications
@@ -32,6 +33,7 @@ class Control:
     other_certificates: OtherCertificates
     disks: DiskWatch
     mounts: MountWatch
+    handover: HandoverWatch
     notifications: Notifications
     feed: CounterFeed
     clock: Callable[[], float]
@@ -47,6 +49,7 @@ class Control:
             self.other_certificates.run,
             self.disks.run,
             self.mounts.run,
+            self.handover.run,
             partial(self.feed.serve, self.steering.canaries),
             partial(self.feed.serve, self.steering.deploys),
         )
@@ -89,6 +92,7 @@ class Control:
             blocked_udp=agent.snapshot.blocked_udp if agent.snapshot else None,
             full_disks=tuple(map(str, self.disks.full)),
             stale_mounts=self.mounts.stale,
+            paused_containers=self.handover.paused,
             own_name=shown_name(agent.snapshot.agent) if agent.snapshot and agent.snapshot.agent else "",
             message_error=self.notifications.error,
             limits=settings.policy,

@@ -16,7 +16,7 @@ import structlog
 from rosterd.admin.sources import impatient_master
 from rosterd.api.balancers import alive_balancers, own_rules, own_state
 from rosterd.api.further_lines import FurtherLines, open_lines, with_further, without_further
-from rosterd.api.node_use import CheckTiming, server_names, use_of, wanted_servers
+from rosterd.api.node_use import CheckTiming, server_names, use_of, wanted_servers, with_outgoing
 from rosterd.certificates.admission import Admission, without_https
 from rosterd.certificates.keeper import CertificateKeeper
 from rosterd.certificates.other_certificates import OtherCertificates
@@ -30,6 +30,7 @@ from rosterd.config.renderer import Renderer, combine_edit
 from rosterd.config.rule_files import with_usable_rule_files
 from rosterd.daemon.control import Control
 from rosterd.daemon.disk_watch import DiskWatch
+from rosterd.daemon.handover_watch import HandoverWatch
 from rosterd.daemon.lifecycle import Part
 from rosterd.daemon.maintenance import Maintenance
 from rosterd.daemon.mount_watch import MountWatch
@@ -43,6 +44,7 @@ from rosterd.model.member import BalancerState, MissingNode
 from rosterd.model.seed import parse_seed
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.installer import Checker, Installer
+from rosterd.proxy.outgoing_use import OutgoingUse, master_of, read_outgoing
 from rosterd.proxy.referenced_files.finder import ReferenceFinder
 from rosterd.proxy.referenced_files.store import Store
 from rosterd.proxy.referenced_files.tracker import FileTracker
@@ -164,6 +166,7 @@ def build_control(deps: Dependencies) -> Control:
         ),
         disks=disks,
         mounts=MountWatch(deps.edits, referenced),
+        handover=HandoverWatch(rollout.newest.settings.proxy.config_file.parent),
         notifications=Notifications(reconciler, steering.errors, referenced),
         feed=feed,
         clock=deps.clock,
@@ -189,11 +192,15 @@ def build_old_workers(proxy: ProxySettings, reconciler: Reconciler, metrics: Met
     )
 
 
-async def _workers_of(control: Control, master: Master, name: str, services: Sequence[str]) -> Sequence[WorkerUse]:
-    """Return how all workers use a member's servers and its further lines."""
-    report, own_servers = control.report(), control.reconciler.rollout.last_good_or_candidate.own_servers
+async def _workers_of(
+    control: Control, master: Master, name: str, services: Sequence[str]
+) -> tuple[Sequence[WorkerUse], Sequence[OutgoingUse]]:
+    """Return how this HAProxy's workers, and those of outgoing containers, use a member's servers and further lines."""
+    report, revision = control.report(), control.reconciler.rollout.last_good_or_candidate
     names = server_names(report, name)
-    return await read_workers(master, names, services, FurtherLines(report, names, own_servers))
+    further = FurtherLines(report, names, revision.own_servers)
+    outgoing = await read_outgoing(revision.settings.proxy.config_file.parent, names, services, further)
+    return await read_workers(master, names, services, further), outgoing
 
 
 def balancer_answers(control: Control, master: Master) -> Mapping[str, Answer]:
@@ -205,12 +212,15 @@ def balancer_answers(control: Control, master: Master) -> Mapping[str, Answer]:
         return await asyncio.to_thread(lambda: balancer_query.payload_of(own_state(now)))
 
     async def close(name: str, services: Sequence[str]) -> None:
-        names, workers = server_names(control.report(), name), await workers_of(name, services)
-        for worker in workers:
+        names = server_names(control.report(), name)
+        workers, outgoing = await workers_of(name, services)
+        with_masters = [(master, worker) for worker in workers]
+        with_masters += [(master_of(each.outgoing), worker) for each in outgoing for worker in each.workers or ()]
+        for its_master, worker in with_masters:
             wanted = wanted_servers(control.report(), names, services).union(open_lines(workers))
             busy = {(each.service, each.name): each.sessions for each in worker.servers if each.sessions}
             if servers := busy.keys() - wanted:
-                await close_sessions(master, worker, servers)
+                await close_sessions(its_master, worker, servers)
                 for key in sorted(servers):
                     log.warning("server.sessions_closed", service=key[0], server=key[1], sessions=busy[key])
 
@@ -221,14 +231,15 @@ def balancer_answers(control: Control, master: Master) -> Mapping[str, Answer]:
         try:
             if closes:
                 await close(name, services)
-            workers = await workers_of(name, services)
+            own_workers, outgoing = await workers_of(name, services)
         except ProxyError as error:
             return server_use_query.refusal_of(str(error))
+        workers = [*own_workers, *(worker for each in outgoing for worker in each.workers or ())]
         contents = reconciler.decider.outcome.desired.contents if reconciler.decider.outcome else None
         report, settings = control.report(), reconciler.rollout.last_good_or_candidate.settings
         timing = CheckTiming(contents.options if contents else {}, settings.proxy.server_timeout_s)
         found = use_of(report, timing, without_further(workers), name, services, contents.proxies if contents else {})
-        found = with_further(found, workers)
+        found = with_outgoing(with_further(found, workers), outgoing)
         failure = "" if found.unhealthy else await why_pending_check_fails(report, settings, name)
         return server_use_query.answer_of(replace(found, unhealthy=failure, not_back=failure) if failure else found)
 

@@ -289,3 +289,4 @@ class ServerUse:
     services: int = 0
     slow_start_s: float = 0.0
     check_status: int = 0
+    uncounted: bool = False

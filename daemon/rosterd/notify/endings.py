@@ -293,6 +293,7 @@ _OF_BALANCER: Final[Mapping[str, _Rule]] = {
     kinds.NOT_APPLIED.word: _change,
     kinds.FILE_REJECTED.word: _file,
     kinds.STALE_MOUNT.word: _always("rosterd no longer reads a stale mount at {subject}"),
+    kinds.REPLACING.word: _always("no container of the balancer is paused any more"),
     kinds.DISK_FULL.word: _always("the disk has room again"),
     kinds.MESSAGE_WAITS.word: _always("no message waits any more"),
 }

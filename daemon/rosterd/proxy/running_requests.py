@@ -36,6 +36,8 @@ class RunningRequest:
     number: int
     is_write: bool = field(compare=False)
     has_response: bool = field(compare=False)
+    container: str = field(default="", compare=False)
+    """The outgoing container that has the worker; empty for this one."""
 
 
 async def running_requests(master: Master, servers: Collection[ServerKey]) -> list[RunningRequest]:

@@ -75,17 +75,22 @@ class Further(Protocol):
 
 
 async def read_workers(
-    master: Master, names: Collection[str], services: Collection[str], further: Further | None = None
+    master: Master,
+    names: Collection[str],
+    services: Collection[str],
+    further: Further | None = None,
+    *,
+    is_outgoing: bool = False,
 ) -> tuple[WorkerUse, ...]:
     """Ask all workers for the servers of these names and the `further` ones, in these services or else in all.
 
-    Raises `ProxyUnreachable` or `ProxyGarbled`.
+    A HAProxy that `is_outgoing` has only old workers. Raises `ProxyUnreachable` or `ProxyGarbled`.
     """
     processes, found = await master.processes(), []
     for worker in (*processes.workers, *processes.old_workers):
         answer = await master.socket.ask(by_master(SHOW_SERVER_STAT, worker.pid))
         servers = tuple(each for each in _meant(answer, names, further) if not services or each.service in services)
-        is_old, unassigned = worker in processes.old_workers, 0
+        is_old, unassigned = is_outgoing or worker in processes.old_workers, 0
         if is_old and any(each.is_open for each in servers):
             answer = await master.socket.ask(by_master(SHOW_OLD_WORKER, worker.pid))
             assigned = {session.connection for session in sessions_in(answer) if session.server}
@@ -94,7 +99,7 @@ async def read_workers(
         if processes.reloads and not is_old and any(each.is_draining for each in servers):
             reloaded_s = max_age_s(await master.socket.ask(by_master(SHOW_INFO, worker.pid)))
         found.append(WorkerUse(worker.pid, is_old, servers, unassigned, reloaded_s))
-    if not processes.workers or (await master.processes()).workers != processes.workers:
+    if not is_outgoing and (not processes.workers or (await master.processes()).workers != processes.workers):
         raise ProxyUnreachable("HAProxy is being reloaded")
     return tuple(found)
 

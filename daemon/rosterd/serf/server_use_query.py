@@ -9,6 +9,7 @@ node is out of the traffic. The response to both is a JSON object:
 | field | meaning |
 |---|---|
 | `not_idle` | why the node is not idle on this balancer; empty if it is |
+| `uncounted` | true if the only such reason is a retired container whose requests cannot be counted |
 | `unhealthy` | why it does not pass its health checks, drained or not; empty if it does |
 | `check_status` | the HTTP status with which it fails them; 0 if none is known |
 | `not_back` | why it is not back; empty if it is |

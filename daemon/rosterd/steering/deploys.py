@@ -13,8 +13,9 @@ import structlog
 
 from rosterd.errors import ProxyError
 from rosterd.model.counters import Reading
+from rosterd.proxy.outgoing_use import master_of
 from rosterd.proxy.reload import Master
-from rosterd.proxy.running_requests import running_requests, still_running
+from rosterd.proxy.running_requests import RunningRequest, running_requests, still_running
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.watches.counter_feed import CounterFeed, Interest
 from rosterd.releases import deploy_query
@@ -28,6 +29,7 @@ from rosterd.steering.deploy_watch import DeployWatch, Scene, containers_in, ser
 from rosterd.steering.error_watch import ErrorWatch
 from rosterd.system.stored_json import StoredJson
 from rosterd_node import advice
+from rosterd_node.outgoing import find_outgoing
 
 log = structlog.get_logger(__name__)
 
@@ -287,14 +289,23 @@ class Deploys:
         log.warning("deploy.backup_failed", error=f"{self._file.path}: {error}", effect=effect)
 
 
+async def _requests_in(master: Master, watch: DeployWatch, container: str = "") -> list[RunningRequest]:
+    """Return the requests of one HAProxy: all at the first call, and later those that are left. Raises ProxyError."""
+    if watch.awaited is None:
+        requests = await running_requests(master, watch.servers)
+    else:
+        requests = await still_running(master, [each for each in watch.awaited if each.container == container])
+    return [replace(each, container=container) for each in requests]
+
+
 async def _count_awaited(watch: DeployWatch, scene: Scene) -> int:
     """Return how many are left of the requests that ran at the first call. Later ones would never let a wait end."""
     master = Master(HAProxySocket(scene.settings.proxy.master_socket, MASTER_WITHIN_S), MASTER_WITHIN_S)
     with contextlib.suppress(ProxyError):  # the last count stands
-        if watch.awaited is None:
-            requests = await running_requests(master, watch.servers)
-        else:
-            requests = await still_running(master, watch.awaited)
+        requests = await _requests_in(master, watch)
+        for outgoing in find_outgoing(scene.settings.proxy.config_file.parent):
+            with contextlib.suppress(ProxyError):  # no deploy waits for what cannot be counted
+                requests += await _requests_in(master_of(outgoing), watch, outgoing.container)
         watch.awaited = [request for request in requests if watch.awaits(request)]
     return len(watch.awaited or ())
 

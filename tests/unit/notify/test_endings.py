@@ -172,6 +172,7 @@ ENDS = {
         LASTS: [{"changed_files": [{"file": "a.map", "rejected": False, "reason": "", "due_in_s": 9.0}]}],
     },
     ("stale mount", "stale mount"): {WELL: [{}]},
+    ("unfinished replacement", "unfinished replacement"): {WELL: [{}]},
     ("disk full", "disk full"): {WELL: [{}]},
     ("message waits", "message waits"): {WELL: [{}]},
 }

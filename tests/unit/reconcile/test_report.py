@@ -68,6 +68,7 @@ class TestStatus:
             "crashing": [],
             "full_disks": [],
             "stale_mounts": [],
+            "paused_containers": [],
             "blocked_udp": None,
             "message_error": "",
             "changed_files": [],

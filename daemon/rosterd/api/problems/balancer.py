@@ -11,6 +11,7 @@ from rosterd.api import wording
 from rosterd.api.problems import kinds
 from rosterd.api.problems.kinds import Kind, Problem
 from rosterd.api.wording import states_in
+from rosterd_node.outgoing import describe_pause
 
 if TYPE_CHECKING:
     from rosterd.api import schema
@@ -35,6 +36,8 @@ def of_parts(status: schema.Facts) -> Iterator[Problem]:
         yield _problem(kinds.HAPROXY, f"unreachable: {proxy['error']}")
     if agent["reachable"] and proxy["reachable"] and not status["ready"]:
         yield _problem(kinds.NOT_READY, "the initial configuration has not been applied yet")
+    for container in status.get("paused_containers", ()):
+        yield _problem(kinds.REPLACING, describe_pause(container))
     if error := status.get("message_error"):
         yield _problem(kinds.MESSAGE_WAITS, error)
 

@@ -163,6 +163,8 @@ AGENT_LONG_LOST = Kind("Serf agent", _CRITICAL, "the-agent-is-lost", advice.jour
     sync="not ready")
 ACTION_FAILED = Kind("apply failed", _CRITICAL, "a-change-cannot-be-applied", _EVENTS,
     sync="not in sync", quotes_configuration=True)
+REPLACING = Kind("unfinished replacement", _WARNING, "a-replacement-is-unfinished",
+    sync="replacement unfinished")
 EDIT_REJECTED = Kind("edit rejected", _WARNING, "an-edit-is-rejected", advice.rosterd("check"),
     sync="edit rejected", quotes_configuration=True)
 FILE_REJECTED = Kind("file rejected", _WARNING, "a-file-is-rejected",

@@ -196,7 +196,7 @@ async def _restart(
     served = {name for name in group if not has_no_service(waiter.last[name])}
     batch = _Batch(roll, cluster, before, served, kept)
     try:
-        await batch.steps.take_out(group, close=roll.close)
+        await batch.steps.take_out(group, close=roll.close, lenient=True)
     except (RosterdError, WaitError) as error:
         raise NodeUnmoved(f"{error}\n{_may_be_drained(batch.ours)}" if batch.ours else str(error)) from error
     waiter.show(f"{', '.join(group)}: out of the traffic")

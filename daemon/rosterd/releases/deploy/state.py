@@ -169,6 +169,8 @@ class Facts:
     """Why the containers that are starting are not healthy yet, or why those that go are not idle."""
     findings: Sequence[str] | None = None
     """Those of the problems that are a container's own. None if no balancer has given a verdict."""
+    warnings: Sequence[str] = ()
+    """Why the containers that go may not be idle, although the deploy does not wait for that."""
     check_statuses: frozenset[int] = frozenset()
     """Those with which the containers that are starting fail their health checks."""
     tried: Mapping[str, Tried] = field(default_factory=dict)
