@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -97,9 +96,7 @@ async def _validate(proxy: ProxySettings, text: str, copies: Copies) -> tuple[tu
 
 
 def _with_state_file(text: str, file: Path, folder: Path) -> str:
-    """Replace a state file that the daemon has yet to write. HAProxy warns of it, which `zero-warning` makes fatal."""
-    if os.access(file, os.R_OK):
-        return text
+    """Replace the state file by an empty one. It may be missing or have a reload's rows, and HAProxy warns of both."""
     stand_in = folder / f"{file.name}-check"
     stand_in.write_text(NO_HEALTH, encoding="ascii")
     return text.replace(str(file), str(stand_in))

@@ -24,6 +24,7 @@ stop_timer() {
 
 # In an upgrade, the old container offers its listening sockets. A power cut may have left the file of an offer.
 if [ -S "$offer" ] && "$NODE_PYTHON" -m rosterd_node.handover is_offered 2>/dev/null; then
+    "$NODE_PYTHON" -m rosterd.proxy.takeover "$NODE_STATE/haproxy.cfg" "$offer" || exit
     exec "$@" -x "$offer"
 fi
 exec "$@"

@@ -36,7 +36,7 @@ def pair(tmp_path: Path) -> Iterator[tuple[HAProxyProcess, HAProxyProcess]]:
     """Two HAProxies with one configuration, whose abstract sockets cannot be bound twice."""
     old, new = (HAProxyProcess(tmp_path, prefix=("setsid", *variables(tmp_path), "sh", str(SCRIPT))) for _ in range(2))
     new.master_socket = tmp_path / "new.sock"
-    servers = [f"server {name} 127.0.0.1:9" for name in ("web", "rosterd:wait")]
+    servers = ["server rosterd:wait 127.0.0.1:9", f"server web {old.address}:{old.port} check inter 1h rise 9"]
     binds = [f"bind abns@{old.address}-{old.port}-{number}" for number in range(SOCKETS)]
     text = old.text("first", "http-request return status 200", *servers, "frontend inner", *binds)
     text = text.replace(" 5s", " 1h").replace("mode http", "mode http\n    option idle-close-on-response")
@@ -61,6 +61,7 @@ def test_new_haproxy_gets_the_sockets_and_the_states(pair, tmp_path):
     subprocess.run([*variables(tmp_path), sys.executable, "-I", handover.__file__, "offer"], check=True)
     with pytest.raises(BlockingIOError), directory_locked(tmp_path):
         pass
+    old.config.write_text(old.config.read_text() + "global\n    zero-warning\n")  # as 0.9.0 has left it
     old_file = old.runtime_socket.stat().st_ino
 
     new.start()

@@ -208,6 +208,7 @@ class HAProxyFake:
             whole = {
                 "show info;show servers state": self._observation,
                 "show backend": lambda: "# name\nnodes\n\n",
+                "show env": lambda: "HAPROXY_MWORKER=1\n\n",
                 "show proc": self._processes,
                 "reload": self._reload,
             }[question]()

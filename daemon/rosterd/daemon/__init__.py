@@ -28,6 +28,7 @@ from rosterd.config.renderer import Renderer
 from rosterd.daemon.admin_interface import admin_interface
 from rosterd.daemon.control import Control
 from rosterd.daemon.lifecycle import Part, handling_signals, kept_running, notify_alive, run_until_stopped
+from rosterd.daemon.state_lock import lock_state_dir
 from rosterd.daemon.wiring import (
     balancer_states,
     build_control,
@@ -38,7 +39,6 @@ from rosterd.daemon.wiring import (
     serf_parts,
     subscription,
 )
-from rosterd.errors import StateDirTaken
 from rosterd.proxy.runtime_relay import RuntimeRelay
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.recording.recorder import DiskRing, FlightRecorder
@@ -46,7 +46,6 @@ from rosterd.serf.rpc import ask_balancers
 from rosterd.serf.rules_query import read_lists
 from rosterd.settings import ProxySettings, SerfSettings, Settings, ignored_variables, split_host_port
 from rosterd.system.event_loop import EventLoop, short_collections
-from rosterd.system.files import directory_locked
 from rosterd.system.network import LocalAddresses
 from rosterd.system.watcher import Watcher
 from rosterd.telemetry import logging
@@ -105,7 +104,7 @@ async def _run(settings_file: Path | None, first: FirstSettings, process: _Proce
         readers = on_demand(settings.proxy, lambda: old_workers.since, stack)
         sources = _data_sources(settings.serf, control, process.history, metrics, readers)
         admin = await stack.enter_async_context(admin_interface(settings.admin))
-        _lock(settings.proxy.state_dir, stack)
+        await lock_state_dir(settings.proxy.state_dir, stack, stop)
         deps.installer.file.recover()  # no other daemon runs, so files left beside it do not belong to one
         stack.enter_context(watcher.watching(edits.note))
         edits.look_again()  # the first pass reports a broken template, even if the last good one is used
@@ -178,17 +177,6 @@ def _log_start(settings_file: Path | None, settings: Settings) -> None:
             variables=list(ignored),
             effect="ignored, since a container platform set them; a key is given as ROSTERD_SECTION__KEY",
         )
-
-
-def _lock(state_dir: Path, stack: contextlib.AsyncExitStack) -> None:
-    """Keep a second daemon away: with other settings, both would reload the same HAProxy in turn, without end."""
-    try:
-        stack.enter_context(directory_locked(state_dir))
-    except BlockingIOError:
-        raise StateDirTaken(
-            f"proxy.state_dir {state_dir}: another rosterd runs with it: stop that one, "
-            "or give this one a HAProxy, files and sockets of its own"
-        ) from None
 
 
 def _runtime_relay(proxy: ProxySettings) -> Iterator[Part]:

@@ -29,7 +29,7 @@ from rosterd.errors import (
 from rosterd.model import ServerKey
 from rosterd.proxy.config_check import check
 from rosterd.proxy.config_file import ConfigFile
-from rosterd.proxy.config_text.state_file import checked_servers
+from rosterd.proxy.config_text.server_definitions import server_definitions
 from rosterd.proxy.kept_state import LastState, StaticLines, kept_counters, kept_health
 from rosterd.proxy.referenced_files.references import Reference
 from rosterd.proxy.referenced_files.store import Store
@@ -244,7 +244,7 @@ class Installer:
         def parse() -> None:
             needs_of(self.file.known_good() or "")  # first, or the new text would evict it
             needs_of(text)
-            checked_servers(text)
+            server_definitions(text, {})
 
         await in_thread(text.count("\n"), parse)
 

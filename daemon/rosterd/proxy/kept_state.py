@@ -10,7 +10,7 @@ Counters (`proxy.keep_counters`) use `stats-file`, in which a new worker finds t
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Container, Mapping, Sequence
+from collections.abc import AsyncIterator, Container, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -20,29 +20,19 @@ import structlog
 from rosterd.errors import ConfigFileError, ProxyError, ProxyGarbled
 from rosterd.model import RunningServer, ServerKey
 from rosterd.proxy.config_file import ConfigFile
-from rosterd.proxy.config_text.manual_rows import ManualRow, manual_rows, unedited, with_manual_states
-from rosterd.proxy.config_text.state_file import (
-    NO_HEALTH,
-    kept_hosts,
-    known_down,
-    new_server_rows,
-    reads_server_state,
-    servers_in,
-    with_addresses,
-)
+from rosterd.proxy.config_text.carried_state import CarriedState
+from rosterd.proxy.config_text.environment import after_reload
+from rosterd.proxy.config_text.server_definitions import Configuration
+from rosterd.proxy.config_text.state_file import NO_HEALTH, content_of, reads_server_state
+from rosterd.proxy.old_process import read_carried_state, read_environment
 from rosterd.proxy.referenced_files.references import without_copies
 from rosterd.proxy.reload import Master
-from rosterd.proxy.runtime_api.master import Processes, by_master
+from rosterd.proxy.runtime_api.master import Processes, Worker, by_master
 from rosterd.proxy.runtime_api.responses import last_line
 from rosterd.proxy.runtime_api.servers_state import parse_servers_state
 from rosterd.system.event_loop import in_thread
-from rosterd.system.resolver import addresses_of
 
 log = structlog.get_logger(__name__)
-
-RESOLVE_WITHIN_S = 1.0
-SHOW_BACKENDS = "show backend"
-"""Unlike the servers' state, it names the backends without servers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,11 +53,6 @@ class StaticLines:
     running_text: str
     members: Container[ServerKey]
 
-    def manual_rows(self, servers_state: str, text: str) -> Sequence[ManualRow]:
-        """Return the manual states that a reload to `text` keeps."""
-        rows = list(manual_rows(servers_state, self.members))
-        return unedited(rows, without_copies(self.running_text), without_copies(text))
-
 
 @asynccontextmanager
 async def kept_health(
@@ -78,39 +63,33 @@ async def kept_health(
     `processes` are HAProxy's processes before the reload.
     """
     is_read = reads_server_state(text, str(file.server_state))
-    down, new, backends = NO_HEALTH, "", None
-    manual: Sequence[ManualRow] = ()
-    hosts = await in_thread(text.count("\n"), partial(kept_hosts, text)) if is_read else {}
-    resolved = await addresses_of(set(hosts.values()), RESOLVE_WITHIN_S)  # first, so that the health is fresh
+    content, kept_down, backends = NO_HEALTH, 0, None
     try:
-        if processes.workers:
-            names = await master.socket.ask(by_master(SHOW_BACKENDS, processes.workers[0].pid))
+        if processes.workers and is_read:
+            rows, kept_down, backends = await _carried_state(master, processes.workers[0], text, static)
+            content = content_of(rows.values())
+        elif processes.workers:
             servers_state = await master.servers_state(processes.workers[0])
-            read = partial(_read, servers_state, names, text if is_read else None)
-            work = max(servers_state.count("\n"), text.count("\n"))
-            backends, down, new = await in_thread(work, read)
-            manual = await in_thread(work, partial(static.manual_rows, servers_state, text))
+            backends = await in_thread(servers_state.count("\n"), partial(parse_servers_state, servers_state))
     except ProxyError as error:
         _log_loss(error)
     if not is_read:
         yield LastState(backends, 0)
         return
-    content = with_manual_states(with_addresses(down + new, backends or {}, hosts, resolved), manual)
     try:
-        yield LastState(backends, servers_in(down) if _write(file, content) else 0)
+        yield LastState(backends, kept_down if _write(file, content) else 0)
     finally:
         _write(file, NO_HEALTH)
 
 
-def _read(
-    servers_state: str, names: str, text: str | None
-) -> tuple[Mapping[str, Mapping[str, RunningServer]], str, str]:
-    """Return the servers, and for a reload to `text` the state file's content and further rows for new servers."""
-    backends = parse_servers_state(servers_state)
-    if text is None:
-        return backends, NO_HEALTH, ""
-    with_empty = {name: backends.get(name, {}) for name in (*backends, *names.splitlines()[1:])}
-    return backends, known_down(servers_state, text), new_server_rows(with_empty, text)
+async def _carried_state(master: Master, worker: Worker, text: str, static: StaticLines) -> CarriedState:
+    async def ask(command: str) -> str:
+        return await master.socket.ask(by_master(command, worker.pid))
+
+    running_text, new_text = without_copies(static.running_text), without_copies(text)
+    old = Configuration(running_text, await read_environment(ask, running_text, new_text))
+    new = Configuration(new_text, after_reload(running_text, old.environment, new_text))
+    return await read_carried_state(ask, old, new, static.members)
 
 
 def _write(file: ConfigFile, content: str) -> bool:

@@ -54,6 +54,11 @@ class HAProxySocket:
         async with self._exchange(_Request(line)) as exchange:
             return _decoded(await exchange.response)
 
+    async def ask_relay(self, line: str) -> str:
+        """Ask as `ask` does, but close no half of the connection, which a relay would take for its end."""
+        async with self._exchange(_Batch(line)) as exchange:
+            return _decoded(await exchange.response)
+
     async def ask_for_lines(self, line: str, take: Callable[[str], None]) -> None:
         """Send one line, and call `take` with complete lines of the response while HAProxy still writes the rest.
 

@@ -11,15 +11,12 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import NamedTuple
 
-from rosterd.model import AdminState
-
-BACKEND_FIELD, SERVER_FIELD, ADDRESS_FIELD, ADMIN_FIELD = 1, 3, 4, 6
-WEIGHT_FIELD, INITIAL_WEIGHT_FIELD, AGENT_FIELD, PORT_FIELD = 7, 8, 14, 18
+from rosterd.model import AdminState, ServerKey
 
 FORCED_MAINT, DISABLED_BY_LINE, FORCED_DRAIN = 1, 4, 8
 """Bits of `srv_admin_state`. HAProxy takes a row's maintenance only if the row agrees with the line on `disabled`."""
 
-_ADMIN_BITS = {AdminState.READY: 0, AdminState.MAINT: FORCED_MAINT, AdminState.DRAIN: FORCED_DRAIN}
+ADMIN_BITS = {AdminState.READY: 0, AdminState.MAINT: FORCED_MAINT, AdminState.DRAIN: FORCED_DRAIN}
 
 CONFIGURED, ENABLED = 2, 4
 """Bits of `srv_check_state` and `srv_agent_state`."""
@@ -62,21 +59,27 @@ class StateRow(NamedTuple):
 
     backend: str
     server: str
-    port: str
+    port: int
     op_state: OpState
     check: Check = UNTRIED
-    admin_state: AdminState = AdminState.READY
+    admin_bits: int = 0
     weight: int = 0
     initial_weight: int = 0
     age_s: int = 0
+    address: str = "-"
+    host_name: str = "-"
+    srv_record: str = "-"
+
+    @property
+    def key(self) -> ServerKey:
+        return self.backend, self.server
 
     @property
     def line(self) -> str:
         """The row as HAProxy reads it. Without forced ids it finds the server by name, and "-" keeps its value."""
         backend_id = server_id = backend_id_forced = server_id_forced = 0
-        address = host_name = srv_record = "-"
         return (
-            f"{backend_id} {self.backend} {server_id} {self.server} {address} "
-            f"{self.op_state} {_ADMIN_BITS[self.admin_state]} {self.weight} {self.initial_weight} {self.age_s} "
-            f"{self.check} {backend_id_forced} {server_id_forced} {host_name} {self.port} {srv_record}\n"
+            f"{backend_id} {self.backend} {server_id} {self.server} {self.address} "
+            f"{self.op_state} {self.admin_bits} {self.weight} {self.initial_weight} {self.age_s} "
+            f"{self.check} {backend_id_forced} {server_id_forced} {self.host_name} {self.port} {self.srv_record}\n"
         )

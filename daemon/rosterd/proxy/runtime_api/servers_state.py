@@ -123,7 +123,7 @@ _STATE_COLUMNS = (
     "srv_agent_state",
 )
 
-_HEALTH_COLUMNS = (*_STATE_COLUMNS, "srv_fqdn")
+_HEALTH_COLUMNS = (*_STATE_COLUMNS, "srv_fqdn", "srvrecord")
 
 # Bits of srv_admin_state. Maintenance: forced, inherited from a tracked server, without an address. Drain: forced,
 # inherited. 0x04 is not among them: the file had the server disabled, and the bit stays set after `enable server`.
@@ -157,9 +157,9 @@ _STOPPING = 3
 
 @dataclass(frozen=True, slots=True)
 class HealthRow:
-    """The health of one server with a check of its own, from a row of `show servers state`.
+    """The health and the states of one server, from a row of `show servers state`.
 
-    `address` and `host_name` are "-" if the server has none; `age_s` is the time since its health changed. `up` and
+    `host_name` and `srv_record` are "-" if the server has none; `age_s` is the time since its health changed. `up` and
     `stopping` are results of the checks: a stopping server (`disable-on-404`) gets only requests of known clients.
     `out_by_agent` is the state that the server's agent has set, and `in_maintenance` is any other maintenance.
     `ignores_check` is true for a server whose check is off after it has failed, so that the server takes traffic.
@@ -168,9 +168,10 @@ class HealthRow:
 
     backend: str
     server: str
-    address: str
+    address: Address | None
     host_name: str
-    port: str
+    srv_record: str
+    port: int
     age_s: int
     up: bool
     stopping: bool
@@ -180,7 +181,14 @@ class HealthRow:
     has_agent: bool
     weight: int
     initial_weight: int
-    ignores_check: bool = False
+    ignores_check: bool
+    has_check: bool
+    is_agent_off: bool
+    admin_bits: int
+
+    @property
+    def key(self) -> ServerKey:
+        return self.backend, self.server
 
 
 def parse_state(text: str) -> ServersState:
@@ -202,22 +210,19 @@ def _known_rows(header: Sequence[str]) -> _StateRows:
 
 
 def health_rows(text: str) -> Iterator[HealthRow]:
-    """Yield the servers with their own check that get no traffic, or whose check is ignored.
+    """Yield the servers that get no traffic, or have any admin state, a check that is off, or a host name.
 
-    The other rows, possibly thousands, are skipped after reading four columns.
+    The other rows, possibly thousands, are skipped after reading five columns.
     """
     header, body = _state_table(text, _HEALTH_COLUMNS)
-    state, admin, weight, check = map(header.index, ("srv_op_state", "srv_admin_state", "srv_uweight", CHECK))
-    last = max(state, admin, weight, check)
+    columns = ("srv_op_state", "srv_admin_state", "srv_uweight", CHECK, "srv_fqdn")
+    state, admin, weight, check, name = map(header.index, columns)
+    last = max(state, admin, weight, check, name)
     for line in filter(None, body.split("\n")):
         words = line.split(" ", last + 1)
         is_in = words[last:] and words[state] in _UP_TEXTS and words[admin] == "0" != words[weight]
-        if is_in and words[check] != _CHECK_OFF_TEXT:
-            continue
-        row = _state_row(header, line)
-        has_check = _number(row["srv_check_state"]) & _CHECK_CONFIGURED
-        if has_check or _number(row["srv_agent_state"]):
-            yield _health(row)
+        if not is_in or words[check] == _CHECK_OFF_TEXT or words[name] != "-":
+            yield _health(_state_row(header, line))
 
 
 def _state_table(text: str, columns: Iterable[str]) -> tuple[tuple[str, ...], str]:
@@ -247,9 +252,10 @@ def _health(row: Mapping[str, str]) -> HealthRow:
     return HealthRow(
         backend=row["be_name"],
         server=row["srv_name"],
-        address=row["srv_addr"],
+        address=_address(row["srv_addr"]),
         host_name=row["srv_fqdn"],
-        port=row["srv_port"],
+        srv_record=row["srvrecord"],
+        port=_number(row["srv_port"]),
         age_s=_number(row["srv_time_since_last_change"]),
         up=op_state in _UP_STATES,
         stopping=op_state == _STOPPING,
@@ -260,6 +266,9 @@ def _health(row: Mapping[str, str]) -> HealthRow:
         weight=_number(row["srv_uweight"]),
         initial_weight=_number(row["srv_iweight"]),
         ignores_check=row[CHECK] == _CHECK_OFF_TEXT and bool(check_failure(_number(row[STATUS]))),
+        has_check=bool(_number(row[CHECK]) & _CHECK_CONFIGURED),
+        is_agent_off=agent is AgentCheck.OFF,
+        admin_bits=bits,
     )
 
 

@@ -7,7 +7,8 @@ from ipaddress import ip_address
 import pytest
 
 from rosterd.model import AdminState, RunningServer
-from rosterd.proxy.config_text.state_file import new_server_rows
+from rosterd.proxy.config_text.server_definitions import Configuration
+from rosterd.proxy.config_text.untried_rows import untried_rows
 
 OLD = "server old 192.0.2.1:80 check"
 ROW = "0 nodes 0 new - 3 0 0 0 0 1 0 0 6 0 0 0 - 80 -\n"
@@ -21,6 +22,10 @@ def running_server(name: str, address: str = "192.0.2.1", port: int = 80, *, up:
 def text(*lines: str, spread: str = "max-spread-checks 2ms") -> str:
     """Return a configuration whose one backend has these lines."""
     return "\n".join(["global", f"    {spread}", "backend nodes", *lines, ""])
+
+
+def new_server_rows(backends, configuration):
+    return "".join(row.line for row in untried_rows(backends, Configuration(configuration)))
 
 
 def rows(configuration: str, *running: RunningServer) -> str:
@@ -50,6 +55,9 @@ def test_only_a_server_with_a_new_address_or_port_has_a_row(line: str) -> None:
     "line",
     [
         "server new 192.0.2.2:80",
+        "server new 192.0.2.2:80 cookie check",
+        ".if defined(CHECKS)\ndefault-server check\n.endif\nserver new 192.0.2.2:80",
+        ".if defined(A)\nserver new 192.0.2.2:80 check\n.else\nserver new 192.0.2.2:81 check\n.endif",
         "server new 192.0.2.2:80 check agent-check agent-port 81",
         "server new 192.0.2.2:80 check init-state up",
         "server new 192.0.2.2:80 check disabled",

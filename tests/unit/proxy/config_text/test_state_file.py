@@ -5,12 +5,14 @@ from pathlib import Path
 import pytest
 
 from rosterd.errors import ProxyGarbled
+from rosterd.proxy.config_text.carried_state import OldProcess, carried_state
+from rosterd.proxy.config_text.server_definitions import Configuration
 from rosterd.proxy.config_text.state_file import (
     NO_HEALTH,
-    known_down,
+    content_of,
     reads_server_state,
-    servers_in,
     with_server_state,
+    with_zero_warning_in_checks,
 )
 
 FIXTURES = Path(__file__).parents[3] / "fixtures" / "haproxy"
@@ -52,11 +54,21 @@ def text(*lines: str, section: str = "backend nodes") -> str:
 CHECKED = text("server a 192.0.2.1:80 check")
 
 
+def carried(servers_state, configuration):
+    """Return what a reload carries for a member that has joined since the last file was written."""
+    new = Configuration(configuration, {"NODE": "192.0.2.1", "PORT": "81"})
+    return carried_state(OldProcess(Configuration(""), servers_state), new, {("nodes", "a")}, {})
+
+
+def known_down(servers_state, configuration):
+    return content_of(carried(servers_state, configuration).rows.values())
+
+
 def test_server_that_is_down_has_a_row() -> None:
     """The row has twenty fields: the health and its age, and no value that the configuration sets."""
     content = known_down(answer(DOWN), CHECKED)
     assert content == NO_HEALTH + ROW
-    assert servers_in(content) == 1
+    assert carried(answer(DOWN), CHECKED).kept_down == 1
     assert len(ROW.split()) == 20
 
 
@@ -113,7 +125,7 @@ def test_disabled_check_stays_disabled() -> None:
     ignored = DOWN | {"srv_op_state": "2", "srv_check_state": "2"}
     content = known_down(answer(ignored), CHECKED)
     assert content == NO_HEALTH + "0 nodes 0 a - 2 0 0 0 9 17 2 100 2 0 0 0 - 80 -\n"
-    assert servers_in(content) == 0
+    assert carried(answer(ignored), CHECKED).kept_down == 0
     never_failed = ignored | {"srv_check_status": "15"}
     assert known_down(answer(never_failed, ignored | {"srv_uweight": "0"}), CHECKED) == NO_HEALTH
 
@@ -176,15 +188,12 @@ def test_server_with_an_agent_has_no_row_unless_the_agent_took_it_out(difference
         ["default-server check", "server a 192.0.2.1:80"],
         ['default-server check sni str("x")', "server a 192.0.2.1:80 id 7"],
         ["server a ipv4@192.0.2.1:80 check # no-check"],
-        ["server a node.example:80 check"],
         ["server a ${NODE}:80 check"],
         ["default-server no-check", "server a 192.0.2.1:80 check"],
-        ["server a 192.0.2.1:80 agent-check agent-port 9"],
     ],
 )
 def test_server_is_recognised_in_each_way_to_write_its_line(lines: list[str]) -> None:
-    """A value that cannot be compared counts as equal: at worst, the server has to pass its checks first."""
-    assert servers_in(known_down(answer(DOWN), text(*lines))) == 1
+    assert carried(answer(DOWN), text(*lines)).kept_down == 1
 
 
 @pytest.mark.parametrize(
@@ -203,7 +212,7 @@ def test_server_without_a_check_or_with_another_port_has_no_row(lines: list[str]
     assert known_down(answer(DOWN), text(*lines)) == NO_HEALTH
 
 
-@pytest.mark.parametrize("endpoint", ["192.0.2.9:80", "ipv4@192.0.2.9:80", "ipv6@[2001:db8::9]:80"])
+@pytest.mark.parametrize("endpoint", ["192.0.2.9:80", "ipv4@192.0.2.9:80", "ipv6@[2001:db8::9]:80", "new.example:80"])
 def test_server_with_a_new_address_has_no_row(endpoint: str) -> None:
     """The health at the old address does not apply to the new address."""
     assert known_down(answer(DOWN), text(f"server a {endpoint} check")) == NO_HEALTH
@@ -213,26 +222,26 @@ def test_check_may_be_enabled_in_the_defaults() -> None:
     """Named `defaults` sections apply as well as the last one above the backend."""
     above = "defaults\n    default-server check\nbackend nodes\n    server a 192.0.2.1:80\n"
     named = f"defaults web\n    default-server check\ndefaults\n{above.partition('check')[2]}"
-    assert servers_in(known_down(answer(DOWN), above)) == 1
-    assert servers_in(known_down(answer(DOWN), named)) == 0
-    assert servers_in(known_down(answer(DOWN), named.replace("backend nodes", "backend nodes from web"))) == 1
+    assert carried(answer(DOWN), above).kept_down == 1
+    assert carried(answer(DOWN), named).kept_down == 0
+    assert carried(answer(DOWN), named.replace("backend nodes", "backend nodes from web")).kept_down == 1
 
 
 def test_servers_by_socket_host_name_or_template_are_recognised() -> None:
     """HAProxy shows no address for a unix socket, and the host name of a server that has one."""
     at_socket = DOWN | {"srv_addr": "-", "srv_port": "0"}
-    assert servers_in(known_down(answer(at_socket), text("server a unix@/run/a.sock check"))) == 1
-    assert servers_in(known_down(answer(at_socket), text("server a /run/a.sock check"))) == 1
+    assert carried(answer(at_socket), text("server a unix@/run/a.sock check")).kept_down == 1
+    assert carried(answer(at_socket), text("server a /run/a.sock check")).kept_down == 1
     named = DOWN | {"srv_fqdn": "one.example"}
-    assert servers_in(known_down(answer(named), text("server a one.example:80 check"))) == 1
-    assert servers_in(known_down(answer(named), text("server a two.example:80 check"))) == 0
-    numbered = [DOWN | {"srv_name": f"a{number}"} for number in (1, 2, 3, 4)]
-    assert servers_in(known_down(answer(*numbered), text("server-template a 3 one.example:80 check"))) == 3
-    assert servers_in(known_down(answer(*numbered), text("server-template a 2-3 one.example:80 check"))) == 2
+    assert carried(answer(named), text("server a one.example:80 check")).kept_down == 1
+    assert carried(answer(named), text("server a two.example:80 check")).kept_down == 0
+    numbered = [named | {"srv_name": f"a{number}"} for number in (1, 2, 3, 4)]
+    assert carried(answer(*numbered), text("server-template a 3 one.example:80 check")).kept_down == 3
+    assert carried(answer(*numbered), text("server-template a 2-3 one.example:80 check")).kept_down == 2
     v6 = DOWN | {"srv_addr": "2001:db8::1"}
-    assert servers_in(known_down(answer(v6), text("server a [2001:db8:0::1]:80 check"))) == 1
+    assert carried(answer(v6), text("server a [2001:db8:0::1]:80 check")).kept_down == 1
     no_port = DOWN | {"srv_port": "0"}
-    assert servers_in(known_down(answer(no_port), text("server a 192.0.2.1 check"))) == 1
+    assert carried(answer(no_port), text("server a 192.0.2.1 check")).kept_down == 1
 
 
 @pytest.mark.parametrize("garbage", ["", "1\n# a b\n\n", answer(DOWN | {"srv_op_state": "x"}), answer(DOWN)[:-1]])
@@ -279,3 +288,10 @@ def test_path_of_the_state_file_is_quoted_as_one_word() -> None:
     made = with_server_state("global\n", '/a b/$HOME"\\é')
     assert '    server-state-file "/a b/\\$HOME\\"\\\\é"\n' in made
     assert reads_server_state(made, '/a b/$HOME"\\é')
+
+
+def test_zero_warning_gets_its_condition_once_and_only_with_our_state_file():
+    made = with_server_state("global\n    zero-warning\n    description zero-warning\n", "/x")
+    assert made.count(".if ") == 1
+    assert with_zero_warning_in_checks(made) == made
+    assert ".if " not in with_server_state("global\n    zero-warning\n    server-state-file /own\n", "/x")

@@ -1,0 +1,308 @@
+"""Decides what a new HAProxy process gets from the old one, in a reload and in the replacement of a container. Pure.
+
+The new process is as after a fresh start from its file, with these exceptions:
+
+- Health. A server that a check or its agent keeps out stays out, if it has not moved and something can bring it back.
+  An ignored check stays off. A new server waits for its first check: see `untried_rows`.
+- A manual state lasts while the server's own line is unchanged.
+- An unchanged host name keeps its last address, unless it now resolves elsewhere.
+
+Each is a row of the server state file. A row always replaces the port of the line, and the health that a server has
+from `track`. So rows are built from the new line, and a server whose line is uncertain gets none.
+
+Sources: HAProxy's management guide, "show servers state"; `src/server_state.c`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from rosterd.model import AdminState, RunningServer, ServerKey
+from rosterd.model.running import WAIT_SERVER
+from rosterd.proxy.config_text.server_definitions import (
+    PORTS,
+    Configuration,
+    Endpoint,
+    ServerDefinition,
+    common_definition,
+)
+from rosterd.proxy.config_text.state_rows import (
+    ADMIN_BITS,
+    CONFIGURED,
+    DISABLED_BY_LINE,
+    FAILED,
+    FORCED_DRAIN,
+    FORCED_MAINT,
+    HEALTHY,
+    IGNORED,
+    UNTRIED,
+    OpState,
+    StateRow,
+)
+from rosterd.proxy.config_text.untried_rows import untried_rows
+from rosterd.proxy.runtime_api.servers_state import HealthRow, health_rows, parse_servers_state
+
+
+@dataclass(frozen=True, slots=True)
+class OldProcess:
+    """The running worker: its configuration, its response to `show servers state`, and the names of all backends."""
+
+    config: Configuration
+    servers_state: str
+    backend_names: Sequence[str] = ()
+
+
+class CarriedState(NamedTuple):
+    """The rows of the state file, and how many servers they keep down. `backends` are the old worker's servers."""
+
+    rows: Mapping[ServerKey, StateRow]
+    kept_down: int
+    backends: Mapping[str, Mapping[str, RunningServer]]
+
+
+def names_to_resolve(new: Configuration) -> set[str]:
+    """Return the host names for which a carried address would replace HAProxy's own lookup."""
+    return {
+        each.endpoint.host_name
+        for definitions in new.servers.values()
+        for each in definitions
+        if each.endpoint and each.endpoint.host_name and not each.endpoint.is_srv_record
+        if "last" in each.options.init_addr and "libc" in each.options.init_addr
+    }
+
+
+def carried_state(
+    old: OldProcess, new: Configuration, members: Container[ServerKey], resolved: Mapping[str, Sequence[str]]
+) -> CarriedState:
+    """Return what a process that starts from `new` gets. Raises `ProxyGarbled`.
+
+    The daemon itself restores the manual states of `members`. `resolved` has the addresses of those `names_to_resolve`
+    that resolve now.
+    """
+    backends = parse_servers_state(old.servers_state)
+    with_empty = {name: backends.get(name, {}) for name in (*backends, *old.backend_names)}
+    rows = {row.key: row for row in untried_rows(with_empty, new)}
+    kept_down = 0
+    for server in _staying_servers(old, new):
+        row = _health_row(server)
+        if row and row.check != IGNORED:
+            kept_down += 1
+        row = _with_manual_state(row or rows.get(server.key), server, members)
+        row = _with_last_address(row, server, resolved)
+        if row:
+            rows[server.key] = row
+    rows = {key: _with_tracked_health(row, rows, new) for key, row in rows.items()}
+    return CarriedState(rows, kept_down, backends)
+
+
+# --- which server is which ----------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class _Server:
+    """A server of both processes: what the old one shows of it, and its new line with that line's endpoint."""
+
+    shown: HealthRow
+    line: ServerDefinition
+    endpoint: Endpoint
+    old: Configuration
+    new: Configuration
+
+    @property
+    def key(self) -> ServerKey:
+        return self.shown.key
+
+    @property
+    def old_lines(self) -> Sequence[ServerDefinition]:
+        """Empty for a member that has joined since the file was written."""
+        return self.old.servers.get(self.key, ())
+
+    @property
+    def has_moved(self) -> bool:
+        if self.endpoint.socket and self.old_lines:  # HAProxy does not show the path
+            return all(each.endpoint != self.endpoint for each in self.old_lines)
+        return not _is_at(self.shown, self.endpoint)
+
+    @property
+    def is_known_up(self) -> bool:
+        return self.shown.up and not self.has_moved
+
+    @property
+    def keeps_agent(self) -> bool:
+        """True if the agent that has set a state can still end it."""
+        if not (self.shown.has_agent and self.line.options.agent_check):
+            return False
+        before = [each.options.agent_endpoint for each in self.old_lines]
+        return not before or self.line.options.agent_endpoint in before
+
+    @property
+    def plain_row(self) -> StateRow:
+        """A row that starts the server as its line does, unless it is known to be up."""
+        starts_down = self.line.options.init_state.endswith("down") and not self.is_known_up
+        if starts_down and self.line.options.check:
+            return StateRow(*self.key, self.endpoint.port, OpState.DOWN)
+        return StateRow(*self.key, self.endpoint.port, OpState.RUNNING, HEALTHY)
+
+
+def _staying_servers(old: OldProcess, new: Configuration) -> Iterator[_Server]:
+    """Yield the servers that may have something to carry, and whose new line is certain."""
+    for shown in health_rows(old.servers_state):
+        lines = new.servers.get(shown.key, ())
+        if len(lines) > 1 and _is_unedited(shown.key, old.config, new) and old.config.conditions <= new.conditions:
+            lines = [each for each in lines if _may_have_made(each, shown)]  # `.if` chooses as before
+        line = common_definition(lines)
+        if line and line.endpoint and shown.server != WAIT_SERVER:
+            server = _Server(shown, line, line.endpoint, old.config, new)
+            if not (line.has_variable_endpoint and _is_misread(server)):
+                yield server
+
+
+def _is_misread(server: _Server) -> bool:
+    """True if HAProxy has made something else of the old line than rosterd does, which casts doubt on the new one."""
+    return server.has_moved and not any(_is_at(server.shown, each.endpoint) for each in server.old_lines)
+
+
+def _is_unedited(key: ServerKey, old: Configuration, new: Configuration) -> bool:
+    """True if the server's own lines have the same words, and no variable has changed their endpoint."""
+    before, after = ({(each.words, each.endpoint) for each in config.servers.get(key, ())} for config in (old, new))
+    return before == after
+
+
+def _may_have_made(line: ServerDefinition, shown: HealthRow) -> bool:
+    has_agent_check = shown.has_agent or shown.is_agent_off
+    has_its_checks = line.options.check == shown.has_check and line.options.agent_check == has_agent_check
+    return has_its_checks and _is_at(shown, line.endpoint)
+
+
+def _is_at(shown: HealthRow, endpoint: Endpoint | None) -> bool:
+    if endpoint is None:
+        return False
+    if endpoint.is_srv_record:  # DNS has the port
+        return _has_name_of(shown, endpoint)
+    has_host = _has_name_of(shown, endpoint) if endpoint.host_name else shown.address == endpoint.address
+    return has_host and shown.port % PORTS == endpoint.port
+
+
+def _has_name_of(shown: HealthRow, endpoint: Endpoint) -> bool:
+    return (shown.srv_record if endpoint.is_srv_record else shown.host_name).lower() == endpoint.host_name
+
+
+# --- health -------------------------------------------------------------------------------------------------------
+
+
+def _health_row(server: _Server) -> StateRow | None:
+    """Return the row of a server that gets no traffic by its checks, or whose check is ignored."""
+    shown = server.shown if server.keeps_agent else _without_agent(server.shown)
+    if shown.in_maintenance or server.has_moved:  # a server in maintenance is stopped, whatever its health
+        return None
+    row = StateRow(*server.key, server.endpoint.port, OpState.RUNNING, FAILED, age_s=shown.age_s)
+    if shown.has_agent:
+        admin_bits = ADMIN_BITS[shown.out_by_agent]
+        row = row._replace(admin_bits=admin_bits, weight=shown.weight, initial_weight=shown.initial_weight)
+
+    keeps_check = shown.has_check and server.line.options.check
+    stays_out = not shown.up and _can_come_up(server)
+    is_out_by_agent = _is_out_by_agent(shown)
+    awaits_first_check = keeps_check and shown.weight == 0 and shown.never_checked and not is_out_by_agent
+    if stays_out and shown.stopping:
+        return row._replace(op_state=OpState.STOPPING, check=UNTRIED if shown.never_checked else FAILED)
+    if stays_out or awaits_first_check:
+        return row._replace(op_state=OpState.DOWN)
+    if is_out_by_agent:
+        return row  # it returns with the agent's next response, without `rise` checks
+    if keeps_check and shown.ignores_check and shown.weight > 0:
+        return StateRow(*server.key, server.endpoint.port, OpState.RUNNING, IGNORED, age_s=shown.age_s)
+    return None
+
+
+def _can_come_up(server: _Server) -> bool:
+    """True if a check of its own has taken the server out, and a check of the new line would bring it back."""
+    shown = server.shown
+    if server.line.options.check:
+        return shown.has_check or shown.has_agent
+    # An agent may send only weights, which would never end the result of a removed health check.
+    return server.keeps_agent and not shown.has_check
+
+
+def _is_out_by_agent(shown: HealthRow) -> bool:
+    """True if the server's agent has answered drain, maintenance or 0%. An agent may answer it only once."""
+    return shown.has_agent and (shown.out_by_agent is not AdminState.READY or shown.weight == 0 < shown.initial_weight)
+
+
+def _without_agent(shown: HealthRow) -> HealthRow:
+    in_maintenance = shown.in_maintenance or shown.out_by_agent is AdminState.MAINT
+    return replace(shown, has_agent=False, out_by_agent=AdminState.READY, in_maintenance=in_maintenance)
+
+
+def _with_tracked_health(row: StateRow, rows: Mapping[ServerKey, StateRow], new: Configuration) -> StateRow:
+    """Give a row the health of the server at the end of its chain of `track`."""
+    chain = [row.key]
+    while (tracked := _tracked_by(chain[-1], new)) and tracked not in chain:
+        chain.append(tracked)
+    checked = rows.get(chain[-1])
+    return row._replace(op_state=checked.op_state if checked else OpState.RUNNING)
+
+
+def _tracked_by(key: ServerKey, new: Configuration) -> ServerKey | None:
+    targets = {each.options.track for each in new.servers.get(key, ())}
+    if len(targets) != 1:
+        return None
+    backend, _, name = targets.pop().rpartition("/")
+    return (backend or key[0], name) if name else None
+
+
+# --- manual states ------------------------------------------------------------------------------------------------
+
+_AS_ITS_LINE_SAYS = (0, DISABLED_BY_LINE | FORCED_MAINT)
+
+
+def _with_manual_state(row: StateRow | None, server: _Server, members: Container[ServerKey]) -> StateRow | None:
+    """Add the state that an operator has set. An `enable server` for a `disabled` line counts too."""
+    shown = server.shown
+    admin_bits = shown.admin_bits & (FORCED_MAINT | FORCED_DRAIN | DISABLED_BY_LINE)
+    if shown.has_agent:
+        return row  # an agent check sets the same bits as a command
+    if server.key in members:
+        # The line has the state. The row only keeps the agent check off, which would end that state.
+        needs_row = shown.is_agent_off and bool(admin_bits & FORCED_MAINT) and shown.weight > 0
+        admin_bits = 0
+    else:
+        needs_row = admin_bits not in _AS_ITS_LINE_SAYS
+    if not needs_row or not _is_unedited(server.key, server.old, server.new):
+        return row
+    row = row or server.plain_row
+    check = row.check._replace(agent_state=CONFIGURED if shown.is_agent_off else 0)
+    # HAProxy drops the drain of a row whose initial weight is 0. Equal weights leave the server that of its line.
+    return row._replace(admin_bits=admin_bits, check=check, weight=1, initial_weight=1)
+
+
+# --- addresses of host names --------------------------------------------------------------------------------------
+
+
+def _with_last_address(row: StateRow | None, server: _Server, resolved: Mapping[str, Sequence[str]]) -> StateRow | None:
+    """Add the last address of an unchanged name, so that the server needs no DNS to go on serving."""
+    shown, endpoint = server.shown, server.endpoint
+    if not _has_address_from_its_name(server):
+        return row
+    last = str(shown.address)
+    if "libc" in server.line.options.init_addr and endpoint.host_name in resolved:
+        # A row would vouch for unknown health, and HAProxy can look the name up itself.
+        needs_no_row = row is None and not server.is_known_up
+        if needs_no_row or last not in resolved[endpoint.host_name]:
+            return row
+    row = (row or server.plain_row)._replace(address=last)
+    if endpoint.is_srv_record:
+        return row._replace(port=shown.port, host_name=shown.host_name, srv_record=shown.srv_record)
+    return row
+
+
+def _has_address_from_its_name(server: _Server) -> bool:
+    """True if a lookup for the new line could have given the running address, and that line accepts a last one."""
+    shown, endpoint = server.shown, server.endpoint
+    if shown.address is None or not _has_name_of(shown, endpoint) or "last" not in server.line.options.init_addr:
+        return False
+    asks_for_other_family = endpoint.prefix.endswith("6" if shown.address.version == 4 else "4")
+    was_fallback = any(str(shown.address) in each.options.init_addr for each in server.old_lines)
+    return not (asks_for_other_family or was_fallback)

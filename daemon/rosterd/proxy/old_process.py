@@ -1,0 +1,40 @@
+"""Asks a HAProxy worker, and DNS, for the facts from which `config_text/carried_state` decides."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Container
+from functools import partial
+from typing import TypeAlias
+
+from rosterd.model import ServerKey
+from rosterd.proxy.config_text.carried_state import CarriedState, OldProcess, carried_state, names_to_resolve
+from rosterd.proxy.config_text.environment import SHOW_ENV, Environment, depends_on_environment, parse_environment
+from rosterd.proxy.config_text.server_definitions import Configuration
+from rosterd.proxy.runtime_api.servers_state import SHOW_SERVERS
+from rosterd.system.event_loop import in_thread
+from rosterd.system.resolver import addresses_of
+
+Ask: TypeAlias = Callable[[str], Awaitable[str]]
+"""Sends a command to the worker, and returns the response. Raises `ProxyError`."""
+
+RESOLVE_WITHIN_S = 1.0
+SHOW_BACKENDS = "show backend"
+"""Unlike the servers' state, it names the backends without servers."""
+
+
+async def read_environment(ask: Ask, *texts: str) -> Environment:
+    """Return the worker's variables; none if these texts do not depend on any."""
+    return parse_environment(await ask(SHOW_ENV)) if any(map(depends_on_environment, texts)) else {}
+
+
+async def read_carried_state(
+    ask: Ask, old: Configuration, new: Configuration, members: Container[ServerKey]
+) -> CarriedState:
+    """Return what a process that starts from `new` gets from the worker, which runs `old`."""
+    lines = new.text.count("\n")
+    names = await in_thread(lines, partial(names_to_resolve, new))
+    resolved = await addresses_of(names, RESOLVE_WITHIN_S)  # first, so that the health is fresh
+    backend_names = (await ask(SHOW_BACKENDS)).splitlines()[1:]
+    process = OldProcess(old, await ask(SHOW_SERVERS), backend_names)
+    work = max(lines, process.servers_state.count("\n"))
+    return await in_thread(work, partial(carried_state, process, new, members, resolved))
