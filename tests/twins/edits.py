@@ -85,6 +85,6 @@ REJECTED_IN_A_LOOP = {
     "port": ("{{ server.port }}", "8002"),
     "variable": ("{{ server.port }}", '"${PORT-8002}"'),
     "weight": (" check", " check weight 7"),
-    "warning with zero-warning": (" check", " check cookie unused"),
+    "warning with zero-warning": (" check", " check\n    option httplog"),
 }
 """Edits of `LONG_LINE`. The member decides on name, endpoint and weight, so a line cannot have others."""

@@ -201,5 +201,5 @@ def test_edit_of_a_loop_that_cannot_apply_is_rejected(tmp_path):
             balancer.wait_converged()
             mark = balancer.daemon.mark()
             balancer.edit_template(head + loop.replace(before, after))
-            balancer.daemon.wait_event("config.candidate_rejected", mark, 30)
+            balancer.daemon.wait_event("config.candidate_rejected", mark)
         assert balancer.answering(1, "nodes") == {web.address}
