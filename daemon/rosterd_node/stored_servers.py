@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import re
 
+from rosterd_node.server_keywords import is_disabled
+
 HEADING = "# Servers of the template itself, which belong to no member.\n"
 MARK = "#s "
 """Followed by the section, the name and the address of a server, without their quotes."""
@@ -36,7 +38,7 @@ def with_servers_disabled(config: str, ports: range | None = None) -> str:
         match _QUOTES.sub("", content).split():
             case ["server", name, address, *options] if keyword in ("backend", "listen"):
                 is_own = f"{section} {name} {address}" in own
-                if not is_own and _may_be_reused(address, ports) and "disabled" not in options:
+                if not is_own and _may_be_reused(address, ports) and not is_disabled(options):
                     lines[number] = f"{content} weight 0 disabled"
             case [first, *rest] if first in _SECTIONS:
                 keyword, section = first, rest[0] if rest else ""

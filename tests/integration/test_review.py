@@ -81,6 +81,11 @@ def warnings(check, tmp_path):
         {"BACKEND": f"{OLD} send-proxy\nserver old2 192.0.2.52:3001", "keys": "weight = 1"},
         {"BACKEND": "server old1 192.0.2.51 check port 80", "OPTIONS": "port 80", "keys": "weight = 1\nport = 8080"},
         {"BACKEND": OLD, "keys": "weight = 1"},
+        {
+            "BACKEND": f"default-server send-proxy-v2\n{OLD} proxy-v2-options ssl\n"
+            "server old2 192.0.2.52:3000 check ssl verify none",
+            "keys": "weight = 1",
+        },
         {"template": FILE + "backend old\nserver a localhost:80\nserver b unix@/run/b\nserver c ipv6@fe::a:80\n"},
         {"template": FILE + "backend old\ndefault-server init-addr none\nserver-template a 2 a.invalid:80\n"},
         {"BACKEND": f"default-server weight 100\n{OLD}\nserver sorry 192.0.2.52:80 weight 1 backup"},
@@ -104,6 +109,8 @@ def test_file_that_is_right_gets_no_warning(warnings, case):
     ("case", "words"),
     [
         ({"BACKEND": OLD}, ["weight 100", "old1 has 1", "`weight = 1`"]),
+        ({"BACKEND": f"{OLD} cookie backup"}, ["old1 has 1"]),
+        ({"BACKEND": f"default-server backup\n{OLD} no-backup", "OPTIONS": "no-backup"}, ["old1 has 1"]),
         ({"BACKEND": "cookie S insert"}, [":13:", "cookie {{ server.node }}"]),
         ({"BACKEND": "cookie S insert", "OPTIONS": "cookie s1"}, [":13:", "same value"]),
         ({"BACKEND": "retry-on all-retryable-errors"}, [":8:", "frontend www", "disable-l7-retry"]),

@@ -27,6 +27,7 @@ from rosterd.proxy.server_use import ServerStat, WorkerUse
 from rosterd.report import Report
 from rosterd.settings import ServiceSettings
 from rosterd_node.outgoing import describe_pause
+from rosterd_node.server_keywords import value_of
 from rosterd_node.sites import further_sites, service_of
 from rosterd_node.tags import is_unhealthy
 
@@ -41,7 +42,7 @@ _STICKY_REMEDIES: Final = {
     "stick": "only maintenance moves the clients of a stick table",
 }
 
-_INTER: Final = re.compile(r"(?:^| )inter (\d+)(us|ms|s|m|h|d)?(?= |$)")
+_DURATION: Final = re.compile(r"(\d+)(us|ms|s|m|h|d|)")
 _SECONDS: Final = {"us": 1e-6, "ms": 1e-3, "": 1e-3, "s": 1, "m": 60, "h": 3600, "d": 86400}
 
 
@@ -247,7 +248,8 @@ def _check_age_s(report: Report, service: ServiceSettings, stat: ServerStat, tim
     marks a running one with `*`, which lasts at most an interval to connect and the timeout for the response.
     """
     interval_s = service.check.interval_s * report.check_interval_factors.get(service.name, 1)
-    for number, unit in _INTER.findall(" ".join(timing.options.get((service.name, stat.name), ())))[-1:]:
+    if written := _DURATION.fullmatch(value_of("inter", timing.options.get((service.name, stat.name), ()))):
+        number, unit = written.groups()
         interval_s = int(number) * _SECONDS[unit]  # a custom template need not follow the settings
     timeout_s = service.check.timeout_s or timing.default_timeout_s
     running_s = interval_s + timeout_s if stat.check_status.startswith("*") else 0.0

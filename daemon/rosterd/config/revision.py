@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import pairwise
 
 from rosterd.config.access_check import check_access_rules, enforces_declared_allow
 from rosterd.config.template import Template
@@ -43,6 +42,7 @@ from rosterd.services.steering import NO_STEERING, Steering
 from rosterd.services.table import ServiceTable, Source
 from rosterd.settings import ServiceSettings, Settings
 from rosterd.settings.schema import effective_service
+from rosterd_node.server_keywords import value_of
 
 JOINT = "-"
 """The separator of the two digests in a structure: that of the revision, and that of the configuration's frame."""
@@ -342,10 +342,9 @@ def _tracked_services(services: Iterable[ServiceSettings], sampled: Iterable[Par
     names = {service.name for service in services}
     found: dict[str, str] = {}
     for (service, name), options in (item for each in sampled for item in each.options.items()):
-        for word, value in pairwise(options) if "track" in options and service in names else ():
-            tracked, _, server = value.partition("/")
-            if word == "track" and server == name and tracked != service:
-                found[service] = tracked
+        tracked, _, server = value_of("track", options).partition("/")
+        if service in names and server == name and tracked != service:
+            found[service] = tracked
     return {service: tracked for service, tracked in found.items() if tracked in names}
 
 

@@ -20,7 +20,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, ip_address
-from itertools import compress, repeat
+from itertools import compress, pairwise, repeat
 from typing import NamedTuple
 
 from rosterd.config.template import Template
@@ -32,6 +32,7 @@ from rosterd.proxy.config_text.diagnostics import template_line
 from rosterd.proxy.config_text.parser import ParsedSection, Section, sections_of
 from rosterd.proxy.runtime_api.responses import Recent
 from rosterd.settings import ProxySettings, ServiceSettings, TlsSettings
+from rosterd_node.server_keywords import is_disabled, is_on, values_of
 
 MAX_RULES_SHOWN = 10
 
@@ -80,13 +81,18 @@ class _Line:
         except ValueError:
             return None
 
-    def values(self, option: str) -> list[str]:
-        return [value for word, value in zip(self.words[3:], self.words[4:], strict=False) if word == option]
+    @property
+    def options(self) -> Sequence[str]:
+        return self.words[3:]
 
     @property
     def is_disabled(self) -> bool:
-        """True if the server starts in maintenance: the last of these words counts."""
-        return [word for word in self.words[3:] if word in ("disabled", "enabled")][-1:] == ["disabled"]
+        """True if the server starts in maintenance.
+
+        The other words are left out: a sample lacks its tags, so `maxconn {{ tag }}` would take `disabled` as its
+        value. `rosterd check` only warns of that, since the template works while each member has the tag.
+        """
+        return is_disabled([word for word in self.options if word in ("disabled", "enabled")])
 
 
 @dataclass(slots=True)
@@ -150,7 +156,7 @@ def _of_socket(text: _Text, proxy: ProxySettings) -> Iterator[BrokenRule]:
     remedy = "write `stats socket {{ proxy.runtime_socket }} mode 660 level admin expose-fd listeners`"
     ours = [line for line in text.sockets if line.words[2].removeprefix("unix@") == str(proxy.runtime_socket)]
     for line in ours:
-        if "admin" not in line.values("level"):
+        if ("level", "admin") not in pairwise(line.options):
             yield BrokenRule("the runtime socket lacks `level admin`", remedy, line.number, line.text)
 
 
@@ -197,18 +203,12 @@ def _of_services(
         static[service].add(name)
     subjects = [
         _Service(
-            each.name, tuple(own for _, own in numbered[each.name]), frozenset(static[each.name]), _weighted_by(each)
+            each.name, tuple(own for _, own in numbered[each.name]), frozenset(static[each.name]), each.weighted_by
         )
         for each in services
     ]
     for subject in compress(subjects, list(_BREAKS_RULES.results(subjects))):
         yield from _of_service(subject, (number for number, _ in numbered[subject.name]))
-
-
-def _weighted_by(service: ServiceSettings) -> str:
-    if not service.has_own_weights:
-        return ""
-    return "prefer" if service.prefer else "slow_start_s" if service.slow_start_s else "error_limit"
 
 
 def _of_service(service: _Service, first_lines: Iterable[int]) -> Iterator[BrokenRule]:
@@ -224,7 +224,7 @@ def _of_service(service: _Service, first_lines: Iterable[int]) -> Iterator[Broke
             if line.name == server.name:
                 yield from _of_line(line, server)
     for line in lines if service.weighted_by else ():
-        if "agent-check" in line.words:
+        if is_on("agent-check", line.options):
             has = f"service {service.name} has `{service.weighted_by}` in the settings"
             remedy = "leave one of the two out: each sets the weights"
             yield BrokenRule(f"{has}, and its servers have an agent check", remedy, line.number, line.text)
@@ -277,7 +277,7 @@ def _of_line(line: _Line, server: Server) -> Iterator[BrokenRule]:
 
 
 def _of_option(line: _Line, server: Server, option: str, wanted: int, expression: str) -> Iterator[BrokenRule]:
-    values = line.values(option)
+    values = values_of(option, line.options)
     remedy = f"write `{option} {expression}`"
     if not values:
         yield BrokenRule(f"a server line has no `{option}`", remedy, line.number, line.text)

@@ -500,6 +500,13 @@ class ServiceSettings(Section):
         return self.prefer is not None or self.slow_start_s > 0 or self.error_limit > 0
 
     @property
+    def weighted_by(self) -> str:
+        """The first key that gives each balancer weights of its own; empty if there is none."""
+        if not self.has_own_weights:
+            return ""
+        return "prefer" if self.prefer else "slow_start_s" if self.slow_start_s else "error_limit"
+
+    @property
     def takes_all_paths(self) -> bool:
         return not self.paths or "/" in self.paths
 

@@ -9,8 +9,8 @@ from rosterd.config.review.proxies import Finding, Proxy
 from rosterd.model import ParsedConfig
 from rosterd.proxy.config_text.add_server import loses_reuse, obstacles
 from rosterd.proxy.config_text.parser import frame_changes
-from rosterd.proxy.config_text.server_keywords import keywords_of
 from rosterd.settings import ReloadSettings
+from rosterd_node.server_keywords import keywords_of
 
 MAX_NAMES = 5
 

@@ -33,7 +33,7 @@ def unequal_weights(proxy: Proxy, service: ServiceSettings) -> Iterator[Finding]
 def second_writer(proxy: Proxy) -> Iterator[Finding]:
     """Yield a finding if a member would serve beside the one active server of a TCP section with backups."""
     serving = active(proxy, fixed(proxy))
-    has_backups = any("backup" in proxy.options_of(line) for line in proxy.all("server"))
+    has_backups = any(proxy.has_flag(line, "backup") for line in proxy.all("server"))
     if not proxy.is_http and has_backups and len(serving) == 1 and active(proxy, members(proxy)):
         yield Finding(
             f"in {proxy.title}, a member would serve beside {name_of(serving[0])}, the only active server so far: "

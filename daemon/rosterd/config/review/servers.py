@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from rosterd.config.review.proxies import Proxy
 from rosterd.config.template_variables import SAMPLES
 from rosterd.proxy.config_text.lines import ConfigLine
+from rosterd_node.server_keywords import is_disabled
 
 _MEMBERS = frozenset(each.name for each in SAMPLES)
 _AT_A_MEMBER = re.compile(rf"\[?(?:{'|'.join(re.escape(str(each.address)) for each in SAMPLES)})\]?(?::.*)?")
@@ -30,5 +31,5 @@ def fixed(proxy: Proxy) -> list[ConfigLine]:
 
 def active(proxy: Proxy, servers: Iterable[ConfigLine]) -> list[ConfigLine]:
     """Return the servers that get requests while all are up."""
-    enabled = (line for line in servers if {"backup", "disabled"}.isdisjoint(proxy.options_of(line)))
-    return [line for line in enabled if proxy.value_of(line, "weight") != "0"]
+    enabled = (line for line in servers if not is_disabled(proxy.options_of(line)))
+    return [line for line in enabled if not proxy.has_flag(line, "backup") and proxy.value_of(line, "weight") != "0"]

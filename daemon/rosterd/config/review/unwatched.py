@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator
-from itertools import pairwise
 
 from rosterd.config.review.proxies import Proxy
 from rosterd.model.running import is_internal_backend
+from rosterd_node.server_keywords import keyword_pairs
 
 
 def unwatched_parts(proxies: Iterable[Proxy], services: Container[str], tls_dir: str) -> Iterator[str]:
@@ -15,6 +15,6 @@ def unwatched_parts(proxies: Iterable[Proxy], services: Container[str], tls_dir:
         if proxy.has_any_server and proxy.name not in services and not is_internal_backend(proxy.name):
             yield proxy.title
         for line in proxy.lines:
-            for option, name in pairwise(line.words):
+            for option, name in keyword_pairs(line.words):
                 if option in ("crt", "crt-list") and not name.startswith(f"{tls_dir}/"):
                     yield f"{option} {name}"

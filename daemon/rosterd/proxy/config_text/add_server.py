@@ -12,11 +12,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import lru_cache
-from itertools import pairwise
 
 from rosterd.model import Options, ParsedConfig, ProxyOptions
 from rosterd.proxy.config_text.lines import unquoted
-from rosterd.proxy.config_text.server_keywords import is_on, keywords_of, split_options
 from rosterd.proxy.runtime_api.actions import MAX_OPTIONS, is_word
 from rosterd.proxy.runtime_api.master import (
     DEFAULTS_SINCE,
@@ -25,6 +23,7 @@ from rosterd.proxy.runtime_api.master import (
     is_refused_by_add_server,
     version_of,
 )
+from rosterd_node.server_keywords import is_on, keywords_of, split_options, value_of
 
 _DNS_OPTIONS = frozenset({"init-addr", "resolvers", "resolve-prefer", "resolve-net", "resolve-opts"})
 """Options with a value for the resolution of a host name. A member's server has a literal address, so they have no
@@ -70,7 +69,7 @@ def obstacles(config: ParsedConfig, service: str, server: str, version: str) -> 
     """Return each reason why only a reload can add a member's server, which has a line in the configuration."""
     options = config.options[service, server]
     found = _obstacles(config.proxies[service], options, version)
-    if any(word == "track" and value.endswith(f"/{server}") for word, value in pairwise(options)):
+    if value_of("track", options).endswith(f"/{server}"):
         # The same member's server in the other service has just been added too.
         return ("HAProxy lets no server track one that was added at run time", *found)
     return found

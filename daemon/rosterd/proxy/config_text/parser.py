@@ -17,7 +17,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Se
 from dataclasses import dataclass
 from functools import lru_cache
 from hashlib import blake2b
-from itertools import chain, islice, pairwise, takewhile
+from itertools import chain, pairwise, takewhile
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -43,11 +43,11 @@ from rosterd.proxy.config_text.lines import (
     section_of,
     template_numbers,
 )
-from rosterd.proxy.config_text.server_keywords import WITH_VALUE, is_on
 from rosterd.proxy.config_text.steering_lines import is_use_server
 from rosterd.proxy.config_text.wait_lines import is_wait_listener, wait_server_at_run_time
 from rosterd.proxy.runtime_api.responses import Recent
 from rosterd.proxy.runtime_api.worker import MARK
+from rosterd_node.server_keywords import is_on, values_of, without
 
 MAX_TEMPLATE_SERVERS = 10_000
 """Servers of one `server-template` line whose names are read; further ones are ignored."""
@@ -285,36 +285,27 @@ def is_backup(options: Options) -> bool:
 
 
 def _is_checked(options: Options) -> bool:
-    return is_on("check", options) or "track" in options
+    return is_on("check", options) or is_on("track", options)
+
+
+_MANAGED = frozenset({"id", "weight", "disabled", "enabled"})
+"""rosterd compares and sets these separately."""
 
 
 def server_options(defaults: Options, written: Sequence[str]) -> Options:
     """Return the options of a `server` line with these words, after those of the `default-server` lines above it."""
-    return _joined(defaults, tuple(_without_managed(written[3:])))
+    return _joined(defaults, tuple(without(_MANAGED, written[3:])))
 
 
 @lru_cache(maxsize=1000)  # most servers have the same options, and then share one tuple
 def _joined(defaults: Options, own: Options) -> Options:
-    return (*_without_managed(defaults), *own)
-
-
-def _without_managed(words: Iterable[str]) -> Iterator[str]:
-    """Leave out id, weight and state, which rosterd compares and sets separately."""
-    rest = iter(words)
-    for word in rest:
-        if word in {"id", "weight"}:
-            next(rest, None)
-        elif word in WITH_VALUE:
-            yield word
-            yield from islice(rest, 1)
-        elif word not in {"disabled", "enabled"}:
-            yield word
+    return (*without(_MANAGED, defaults), *own)
 
 
 def _id_of(words: Sequence[str]) -> int | None:
     """Return the id of a server line; None if it has none, so that HAProxy assigns one."""
-    for word, value in pairwise(words[3:]):
-        if word == "id" and value.isascii() and value.isdecimal() and len(value) < 11:
+    for value in values_of("id", words[3:]):
+        if value.isascii() and value.isdecimal() and len(value) < 11:
             return int(value)
     return None
 

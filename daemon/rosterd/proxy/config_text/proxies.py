@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from itertools import pairwise
 
 from rosterd.proxy.config_text.inheritance import with_inherited
 from rosterd.proxy.config_text.lines import ConfigLine, ConfigSection, SectionText
+from rosterd_node.server_keywords import is_on, value_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,11 +54,11 @@ class Proxy:
 
     def value_of(self, server: ConfigLine, option: str) -> str:
         """Return the value of a server's option; empty if it has none."""
-        return dict(pairwise(self.options_of(server))).get(option, "")
+        return value_of(option, self.options_of(server))
 
     def has_flag(self, server: ConfigLine, flag: str) -> bool:
         """Return whether a server has this option, and no later `no-` form of it."""
-        return [word for word in self.options_of(server) if word.removeprefix("no-") == flag][-1:] == [flag]
+        return is_on(flag, self.options_of(server))
 
     @staticmethod
     def address_of(server: ConfigLine) -> str:

@@ -17,8 +17,8 @@ from rosterd.model import Address, Options, ServerKey
 from rosterd.proxy.config_text.environment import Environment, conditions_in, expanded, expanded_words, variables_in
 from rosterd.proxy.config_text.lines import server_names, unquoted
 from rosterd.proxy.config_text.parser import Section, sections_of
-from rosterd.proxy.config_text.server_keywords import split_options
 from rosterd.proxy.runtime_api.responses import Recent, read_address
+from rosterd_node.server_keywords import split_options
 
 PORTS = 2**16
 """HAProxy adds an offset such as `:-1000` to the client's port modulo this number."""

@@ -14,6 +14,7 @@ from rosterd.model.plan import CHECK_HOST
 from rosterd.services.route_map import PROBE
 from rosterd.services.servers import ServerTlsSettings
 from rosterd.settings import ServiceSettings
+from rosterd_node.server_keywords import without
 
 _WITHOUT_EFFECT: Final = frozenset(
     {
@@ -121,14 +122,7 @@ def _tcp_lines(service: ServiceSettings) -> Iterator[str]:
 
 
 def _are_shipped_options(options: Options, service: ServiceSettings) -> bool:
-    found = []
-    words = iter(options)
-    for word in words:
-        if word in _WITHOUT_EFFECT:
-            next(words, None)
-        else:
-            found.append(word)
-    return " ".join(found) == " ".join(_shipped_options(service))
+    return " ".join(without(_WITHOUT_EFFECT, options)) == " ".join(_shipped_options(service))
 
 
 def _shipped_options(service: ServiceSettings) -> Iterator[str]:

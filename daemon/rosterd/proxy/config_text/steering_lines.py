@@ -13,6 +13,7 @@ from typing import Final
 
 from rosterd.model import ParsedConfig
 from rosterd.model.running import WAIT_SERVER
+from rosterd_node.server_keywords import is_any_on
 
 USE_SERVER: Final = "use-server %[var(txn.use_server)]"
 _ROUTE: Final = "use_backend rosterd:switch"
@@ -51,7 +52,8 @@ def can_split(config: ParsedConfig, service: str) -> bool:
         return False
     if any(key[0] == service and key[1] != WAIT_SERVER for key in config.template_servers):
         return False
-    if any(key[0] == service and not _OWN_SHARE.isdisjoint(options) for key, options in config.options.items()):
+    of_members = {options for key, options in config.options.items() if key[0] == service}
+    if any(is_any_on(_OWN_SHARE, options) for options in of_members):
         return False
     return not any(
         _CHOOSES_SERVER.match(line) and not line.startswith(USE_SERVER) for line in _lines_of(config, service)

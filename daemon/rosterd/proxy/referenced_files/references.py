@@ -16,6 +16,7 @@ from string import Template
 from typing import Final
 
 from rosterd.proxy.config_text.lines import split_words
+from rosterd_node.server_keywords import keyword_pairs
 
 _CA_OPTIONS: Final = ("ca-file", "ca-verify-file", "crl-file", "httpclient.ssl.ca-file")
 _CERTIFICATE_OPTIONS: Final = ("crt", "crt-list", "ca-sign-file")
@@ -139,7 +140,7 @@ def _names_in(words: Sequence[str]) -> Iterator[tuple[str, str]]:
             yield "errorfile", name
         case [keyword, name, *_] if keyword in _DIRECTIVES:
             yield keyword, name
-    for keyword, name in pairwise(words):
+    for keyword, name in keyword_pairs(words):
         is_reply = keyword in ("file", "errorfile") and words[0] in _REPLIES
         is_filter = keyword == "config" and words[0] == "filter"
         if keyword in _OPTIONS or is_reply or is_filter:

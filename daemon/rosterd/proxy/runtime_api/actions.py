@@ -39,6 +39,7 @@ from rosterd.model import (
     SetWeight,
 )
 from rosterd.model.running import PROBE_PREFIX, WAIT_SERVER, probe_id
+from rosterd_node.server_keywords import is_on
 
 MAX_WORDS = 63
 """Words of one command: a command of 64 words crashes HAProxy 2.6.12."""
@@ -221,9 +222,9 @@ def _addition(action: AddServer, label: str) -> Iterator[str]:
         yield _line("enable", "server", label)
         yield _line("enable", "health", label)
         return
-    has_check, has_agent = "check" in action.options, "agent-check" in action.options
+    has_check, has_agent = is_on("check", action.options), is_on("agent-check", action.options)
     # `enable health` gives a server the state that its line names with `init-state`, which may be up.
-    is_stopping = has_check and not has_agent and "init-state" not in action.options
+    is_stopping = has_check and not has_agent and not is_on("init-state", action.options)
     if has_check or has_agent:
         yield _line("set", "server", label, "weight", "0")
     yield _line("enable", "server", label)

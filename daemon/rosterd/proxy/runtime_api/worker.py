@@ -35,6 +35,7 @@ from rosterd.proxy.runtime_api.stats import (
     parse_sessions,
     probe_result,
 )
+from rosterd_node.server_keywords import is_any_on, is_on
 
 SHOW_INFO = "show info"
 
@@ -186,10 +187,10 @@ class PartialQuery:
             if isinstance(action, SetState) and action.state is AdminState.DRAIN:
                 return None  # a server that is down is not shown as drained
             if isinstance(action, AddServer):
-                if not _NEEDING_MORE.isdisjoint(action.options):
+                if is_any_on(_NEEDING_MORE, action.options):
                     return None
                 ids[action.service, action.name] = action.server.id
-                if "check" not in action.options:
+                if not is_on("check", action.options):
                     without_check.add((action.service, action.name))
         new_probe_ids = frozenset(probe_id(action.server.id) for action in actions if isinstance(action, AddProbe))
         are_few = 0 < len(ids) <= MAX_ASKED and len(before.probes) <= MAX_ASKED

@@ -21,9 +21,9 @@ from rosterd.model import (
     ServerKey,
     Wait,
 )
-from rosterd.proxy.config_text.server_keywords import keywords_of
 from rosterd.proxy.runtime_api.master import crashes_on_deletion_in_check, version_of
 from rosterd.reconcile.planning.running_config import RunningConfig
+from rosterd_node.server_keywords import keywords_of
 
 LAST_CHECK = "the end of its last check"
 

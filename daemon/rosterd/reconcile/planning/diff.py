@@ -61,6 +61,7 @@ from rosterd.proxy.runtime_api.actions import MAX_OPTIONS
 from rosterd.reconcile.planning import probes
 from rosterd.reconcile.planning.dirty_set import DirtySet
 from rosterd.reconcile.planning.own_checks import MIN_BURST, OwnChecks, Verdict
+from rosterd_node.server_keywords import is_any_on, is_on
 
 FIRST_CHECK = "its first check"
 OWN_CHECK = "its first check, by rosterd"
@@ -228,16 +229,16 @@ class RuntimeStep:
     def _add_unchecked(self, action: AddServer, *, with_probe: bool) -> None:
         service, server = action.service, action.server
         has_old_probe = (service, server.name) in self._running.probes  # it is removed in this step
-        if with_probe and _takes_traffic(server) and "check" in action.options and not has_old_probe:
+        if with_probe and _takes_traffic(server) and is_on("check", action.options) and not has_old_probe:
             self._probe(service, server, waited_s=0.0)
         # An agent's percentages refer to the weight of the addition, which itself sets 0 for such a server.
-        if server.is_by_hand and "agent-check" not in action.options:
+        if server.is_by_hand and not is_on("agent-check", action.options):
             action = replace(action, server=server.with_weight(0))
         if self._act(action):
             state = state_in_haproxy(server)
             if state is not AdminState.READY:
                 self._act(SetState(service, server.name, state))
-            if server.weight > 0 and not _HAVE_CHECK.isdisjoint(action.options):
+            if server.weight > 0 and is_any_on(_HAVE_CHECK, action.options):
                 self.waits.append(Wait(service, server.name, FIRST_CHECK))
 
     def _update(self, service: str, server: Server, found: RunningServer) -> None:
@@ -276,7 +277,7 @@ class RuntimeStep:
             # No check ran in maintenance, and a roll has restarted the application meanwhile.
             is_back = service in self._context.cookies and (found.state, state) == (AdminState.MAINT, AdminState.READY)
             needs_check = is_back and (service, name) not in self._context.returning
-            self._act(SetState(service, name, state, needs_check and "check" in self._options(service, name)))
+            self._act(SetState(service, name, state, needs_check and is_on("check", self._options(service, name))))
         self._update_checks((service, name), found)
         if weight != server.weight or found.is_untried:
             self._update_weight(service, server, found, weight)

@@ -15,6 +15,7 @@ from typing import Final
 
 from rosterd.model import AddProbe, Options, RemoveProbe, Server
 from rosterd.model.running import Probe, ProbeResult
+from rosterd_node.server_keywords import without
 
 LARGE_BACKEND: Final = 3000
 """Each command searches the backend's list of servers. Among this many the check is usually skipped, so a server
@@ -38,13 +39,7 @@ def has_passed(probe: Probe | None, server: Server) -> bool:
 
 def options_of(server_options: Options, *, has_cookies: bool) -> Options:
     """Return the options of a probe, apart from `inter`, from those with which its server is added."""
-    options = list[str](_CALM_AFTER_PASSING)
-    words = iter(server_options)
-    for word in words:
-        if word in _NOT_COPIED:
-            next(words, None)
-        else:
-            options.append(word)
+    options = [*_CALM_AFTER_PASSING, *without(_NOT_COPIED, server_options)]
     if has_cookies:  # at the server's address the probe would get the same dynamic cookie, about which HAProxy warns
         options += ("cookie", "probe")
     return tuple(options)

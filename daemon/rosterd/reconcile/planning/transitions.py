@@ -14,6 +14,7 @@ from rosterd.model import (
     ServerKey,
 )
 from rosterd.reconcile.planning.dirty_set import DirtySet, awaits_check
+from rosterd_node.server_keywords import is_on
 
 SLOW_CHECK_S = 5.0
 """A server whose first check takes this long has a problem of its own: the change that added it counts as applied."""
@@ -69,7 +70,7 @@ class Transitions:
     def note_actions(self, done: Iterable[Action], now: float) -> None:
         """HAProxy times a first check from the addition, which comes before the first plan with that server."""
         additions = (action for action in done if isinstance(action, AddServer) and not action.has_passed)
-        if added := {(action.service, action.name): now for action in additions if "check" in action.options}:
+        if added := {(action.service, action.name): now for action in additions if is_on("check", action.options)}:
             self.unchecked = {**self.unchecked, **added}
             self._last_added = list(added)
 
