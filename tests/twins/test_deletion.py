@@ -1,5 +1,7 @@
 """HAProxy 3.0 and 3.2 crash if a server is deleted while its check has a connection with ALPN."""
 
+import pytest
+
 from testbed.authority import authority
 from testbed.balancer import Balancer
 from testbed.web_server import WebServer
@@ -17,12 +19,13 @@ frontend www
 backend nodes
     option httpchk GET /wait/3
 {% for server in services["nodes"].servers %}
-    {{ server.line }} check inter 1s ssl verify none check-alpn http/1.1
+    {{ server.line }} check inter 1s ssl verify none ALPN http/1.1
 {% endfor %}
 """
 
 
-def test_member_leaves_during_its_check(tmp_path):
+@pytest.mark.parametrize("keyword", ["check-alpn", "alpn"])
+def test_member_leaves_during_its_check(tmp_path, keyword):
     def status_of_check():
         header, row, *_ = balancer.haproxy.ask("show stat nodes 4 -1").splitlines()
         return dict(zip(header.split(","), row.split(","), strict=False))["check_status"]
@@ -30,7 +33,7 @@ def test_member_leaves_during_its_check(tmp_path):
     pem = tmp_path / "server.pem"
     pem.write_bytes(authority().issue("twin.example").bundle)
     with Balancer(tmp_path, {"services": [{"name": "nodes", "min_servers": 0}]}) as balancer:
-        balancer.edit_template(FILE)
+        balancer.edit_template(FILE.replace("ALPN", keyword))
         balancer.start()
         worker = balancer.known_worker
         web = balancer.add_web_agent(WebServer.start(pem=pem))

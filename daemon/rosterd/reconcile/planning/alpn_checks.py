@@ -23,9 +23,12 @@ from rosterd.model import (
 )
 from rosterd.proxy.runtime_api.master import crashes_on_deletion_in_check, version_of
 from rosterd.reconcile.planning.running_config import RunningConfig
-from rosterd_node.server_keywords import keywords_of
+from rosterd_node.server_keywords import is_any_on
 
 LAST_CHECK = "the end of its last check"
+
+_WITH_ALPN = frozenset({"check-alpn", "alpn"})
+"""A check inherits `alpn` in the newer builds of a branch. Distributions backport, so the patch level does not tell."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +68,7 @@ class AlpnChecks:
     def _has_alpn(self, service: str, options: Options) -> bool:
         proxy = self.config.contents.proxies.get(service) if self.config.contents else None
         is_in_rule = proxy is not None and any(" alpn " in line for line in proxy.check_lines)
-        return is_in_rule or "check-alpn" in keywords_of(options)
+        return is_in_rule or is_any_on(_WITH_ALPN, options)
 
     def _has_ended_checks(self, key: ServerKey) -> bool:
         service, name = key

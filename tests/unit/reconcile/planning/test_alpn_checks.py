@@ -11,7 +11,8 @@ from rosterd.reconcile.planning.running_config import RunningConfig
 
 ADDRESS = ip_address("10.0.0.1")
 KEY = "nodes", "web"
-PLAIN = "server web 10.0.0.1:80 check ssl alpn h2"
+PLAIN = "server web 10.0.0.1:80 check ssl cookie alpn"
+INHERITED = f"{PLAIN} alpn h2,http/1.1"
 ALPN = f"{PLAIN} check-alpn h2"
 BY_RULE = f"http-check connect ssl alpn h2\n {PLAIN}"
 UNKNOWN = ""
@@ -30,6 +31,9 @@ def rule(lines, version="3.0.11", state=AdminState.MAINT, checking=RUNNING_CHECK
     [
         (rule(ALPN), True),
         (rule(ALPN, version="3.2.26"), True),
+        (rule(INHERITED), True),
+        (rule(INHERITED, version="3.2.26"), True),
+        (rule(f"default-server alpn h2\n {PLAIN}"), True),
         (rule(BY_RULE), True),
         (rule(UNKNOWN), True),
         (rule(ALPN, checking=None), True),
@@ -46,7 +50,7 @@ def test_deletion_waits_until_the_server_is_seen_in_maintenance_without_a_check(
     assert checks.guarded(plan) == (Runtime((other,), (Wait(*KEY, LAST_CHECK),)) if waits else plan)
 
 
-@pytest.mark.parametrize(("line", "is_allowed"), [(ALPN, False), (PLAIN, True)])
+@pytest.mark.parametrize(("line", "is_allowed"), [(ALPN, False), (INHERITED, False), (PLAIN, True)])
 def test_server_with_alpn_gets_no_probe_and_keeps_its_lost_check(line, is_allowed):
     probe = AddProbe("nodes", Server("web", 1, ADDRESS, 80, 100, AdminState.READY), tuple(line.split()[3:]))
     assert bool(rule(line).guarded(Runtime((probe,), ())).actions) == is_allowed
