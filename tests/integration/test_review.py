@@ -32,6 +32,7 @@ backend web
 OLD = "server old1 192.0.2.51:3000 check"
 BY_SOURCE = "balance source\nhash-type consistent"
 STATS = "listen stats\nbind ADDRESS:8404\nstats enable\n"
+SLOTS = 'tags = { slots = "[0-9]+", queue = "[0-9]+" }'
 CUTTING = "cookie {{ server.node }} on-marked-down shutdown-sessions"
 
 
@@ -81,6 +82,13 @@ def warnings(check, tmp_path):
         {"BACKEND": f"{OLD} send-proxy\nserver old2 192.0.2.52:3001", "keys": "weight = 1"},
         {"BACKEND": "server old1 192.0.2.51 check port 80", "OPTIONS": "port 80", "keys": "weight = 1\nport = 8080"},
         {"BACKEND": OLD, "keys": "weight = 1"},
+        {"BACKEND": f"{OLD} weight 100", "keys": "weight = 1\nslow_start_s = 5"},
+        {
+            "OPTIONS": 'maxconn {{ server.tags.slots or "5" }} {% if server.tags.queue %}'
+            "maxqueue {{ server.tags.queue }}{% endif %} rise 5",
+            "keys": SLOTS,
+        },
+        {"OPTIONS": 'maxconn {{ {"": 5, "1": 9}[server.tags.slots] }}', "keys": SLOTS},
         {
             "BACKEND": f"default-server send-proxy-v2\n{OLD} proxy-v2-options ssl\n"
             "server old2 192.0.2.52:3000 check ssl verify none",
@@ -111,6 +119,10 @@ def test_file_that_is_right_gets_no_warning(warnings, case):
         ({"BACKEND": OLD}, ["weight 100", "old1 has 1", "`weight = 1`"]),
         ({"BACKEND": f"{OLD} cookie backup"}, ["old1 has 1"]),
         ({"BACKEND": f"default-server backup\n{OLD} no-backup", "OPTIONS": "no-backup"}, ["old1 has 1"]),
+        ({"BACKEND": OLD, "keys": "weight = 1\nslow_start_s = 5"}, ["slow_start_s", "write `weight 100` on"]),
+        ({"BACKEND": OLD, "keys": "error_limit = 0.5"}, ["error_limit", "write `weight 100` on"]),
+        ({"BACKEND": f"{OLD} weight 100", "keys": 'prefer = "zone"'}, ["prefer", "write `weight 200` on"]),
+        ({"OPTIONS": "maxconn {{ server.tags.slots }} check", "keys": SLOTS}, [":15:", "takes `check`", "slots or"]),
         ({"BACKEND": "cookie S insert"}, [":13:", "cookie {{ server.node }}"]),
         ({"BACKEND": "cookie S insert", "OPTIONS": "cookie s1"}, [":13:", "same value"]),
         ({"BACKEND": "retry-on all-retryable-errors"}, [":8:", "frontend www", "disable-l7-retry"]),
@@ -140,6 +152,29 @@ def test_file_that_is_right_gets_no_warning(warnings, case):
 def test_finding_is_a_warning_with_its_place(warnings, case, words):
     found = warnings(**case)
     assert any(all(word in line for word in words) for line in found), found
+
+
+def test_each_option_that_can_lose_its_value_is_named_once(warnings):
+    """Jinja's `default` does not help, since a missing tag is empty."""
+    options = "maxconn {{ server.tags.slots }} maxqueue {{ server.tags.queue | default(5) }}"
+    queue, slots = warnings(OPTIONS=options, keys=SLOTS)
+    assert "`maxqueue` loses its value" in queue
+    assert "takes `maxqueue`" in slots
+
+
+def test_lost_value_before_disabled_is_no_error(warnings):
+    line = '{{ server.line | replace(" disabled", "") }} maxconn {{ server.tags.slots }} '
+    line += '{{ "disabled" if server.state.value == "maint" }}'
+    (found,) = warnings(template=FILE.replace("{{ server.line }}", line), keys=SLOTS)
+    assert "loses its value" in found
+
+
+@pytest.mark.parametrize(("weight", "warns"), [(1, True), (100, False)])
+def test_static_servers_are_compared_with_the_scaled_weight(check, weight, warns):
+    keys = f"weight = {weight}\nslow_start_s = 5\nstatic_servers = ['192.0.2.9:80']\nmatch = {{ role = 'web' }}"
+    result = check(template=extending(frontend="http-request deny if METH_TRACE"), keys=keys)
+    assert (result.exit_code, "`weight = 100`" in result.stderr) == (0, warns)
+    assert "those lines" not in result.stderr
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="`haproxy -c` finds it for any other user")

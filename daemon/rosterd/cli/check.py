@@ -25,6 +25,7 @@ from rosterd.config.ignored_settings import ignored_settings
 from rosterd.config.older_templates import outdated_lines
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
+from rosterd.config.review.server_lines import unequal_static_weights
 from rosterd.config.review.sticky_clients import has_own_stickiness
 from rosterd.config.review.unwatched import unwatched_parts
 from rosterd.config.revision import ConfigRevision
@@ -126,6 +127,7 @@ def _settings_warnings(revision: ConfigRevision) -> Iterator[str]:
         yield f"{variable} is ignored: a container platform set it; it is not a setting"
     yield from ambiguous_ports(settings.services)
     yield from doubtful_values(settings.services, settings.proxy.last_server_grace_s)
+    yield from unequal_static_weights(settings.services)
     yield from unintended_default(settings.services, settings.proxy.unrouted)
     yield from ignored_heads(settings)
     if not settings.policy.networks and asyncio.run(_gossip_is_open(settings)):

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from rosterd.config.renderer import Renders
 from rosterd.config.review.host_names import fatal_names, needed_names
 from rosterd.config.review.join_reloads import join_reloads
+from rosterd.config.review.lost_values import lost_values, samples_with
 from rosterd.config.review.old_lines import differences
 from rosterd.config.review.overridden_lines import overridden_description, overridden_json_log
 from rosterd.config.review.proxies import Finding
@@ -104,10 +105,22 @@ async def _of_own_lines(
         joined = await renderer.desired(revision, sample_backends(revision, (_NEWCOMER, *SAMPLES)))
     except TemplateError as error:
         findings.append(Finding(f"cannot be rendered with four servers: {error}"))
+    findings += await _of_tags(renderer, revision, proxies)
     in_dns = await asyncio.to_thread(followed_names, {name for each in proxies for name in needed_names(each)})
     for proxy in proxies:
         findings += fatal_names(proxy, in_dns)
     return [*findings, *_of_text(revision, proxies, sampled, joined, version)]
+
+
+async def _of_tags(renderer: Renders, revision: ConfigRevision, without_tags: Sequence[Proxy]) -> list[Finding]:
+    findings: list[Finding] = []
+    for tag in sorted({tag for service in revision.services for tag in service.tags}):
+        try:
+            tagged = await renderer.desired(revision, sample_backends(revision, samples_with(tag)))
+        except TemplateError:
+            continue  # the template may rely on the tag's expression, which the samples' value need not match
+        findings += lost_values(tag, proxies_in(tagged.text), without_tags)
+    return findings
 
 
 def _of_text(

@@ -278,10 +278,21 @@ def _scale(counts: Counter[_Kind], zone: Zone | None, service: ServiceSettings, 
     if zone is not None:
         # Other zones count with their share, or a large weight there would leave small local ones close to 1.
         largest = max((kind.weight * zone.shares[kind.zone] for kind in counts), default=1.0)
-        return _Scale(int(MAX_WEIGHT / max(1.0, largest)), zone.shares, ejects)
+        return _Scale(_factor(MAX_WEIGHT, largest), zone.shares, ejects)
     if not (service.slow_start_s or service.error_limit):
         return _Scale()
-    return _Scale(max(1, FINE_WEIGHT // max((1, *(kind.weight for kind in counts)))), None, ejects)
+    return _Scale(_factor(FINE_WEIGHT, max((kind.weight for kind in counts), default=1)), None, ejects)
+
+
+def _factor(limit: int, largest_weight: float) -> int:
+    return max(1, int(limit / max(1, largest_weight)))
+
+
+def full_weight(service: ServiceSettings) -> int:
+    """Return the weight in HAProxy of a member with its full share, while no member has a weight of its own."""
+    if not service.has_own_weights:
+        return service.weight
+    return service.weight * _factor(MAX_WEIGHT if service.prefer else FINE_WEIGHT, service.weight)
 
 
 def _standby(

@@ -2,32 +2,54 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from rosterd.config.review.proxies import Finding, Proxy
 from rosterd.config.review.servers import active, fixed, members, name_of
+from rosterd.services.servers import static_name
 from rosterd.settings import ServiceSettings
+from rosterd.weights.effective import full_weight
 
 _HAPROXYS_WEIGHT = "1"
 
 
 def unequal_weights(proxy: Proxy, service: ServiceSettings) -> Iterator[Finding]:
     """Yield a finding if a member would get more requests than each server of the template, or fewer than each."""
-    weights = {}
+    weights, of_settings = {}, set(map(static_name, service.static_servers))
     for line in active(proxy, fixed(proxy)):
         weight = proxy.value_of(line, "weight") or _HAPROXYS_WEIGHT
-        if weight.isdecimal():
+        follows_settings = name_of(line) in of_settings and weight == str(service.weight)
+        if weight.isdecimal() and not follows_settings:
             weights[name_of(line)] = int(weight)
     if not weights or not active(proxy, members(proxy)) or proxy.value("balance") == "first":
         return
-    if not min(weights.values()) <= service.weight <= max(weights.values()):
-        theirs = ", ".join(f"{name} has {weight}" for name, weight in weights.items())
-        yield Finding(
-            f"in {proxy.title}, each member has weight {service.weight}, but {theirs}: for equal shares, write "
-            f"`weight = {max(weights.values())}` in the settings of this service, "
-            f"or `weight {service.weight}` on those lines",
-            proxy.head.heading,
-        )
+    if min(weights.values()) <= full_weight(service) <= max(weights.values()):
+        return
+    theirs = ", ".join(f"{name} has {weight}" for name, weight in weights.items())
+    remedy = f"`weight {full_weight(service)}` on those lines"
+    if service.has_own_weights:
+        remedy += f", since `{service.weighted_by}` scales up the weights of members alone"
+    else:
+        remedy = f"`weight = {max(weights.values())}` in the settings of this service, or {remedy}"
+    yield Finding(
+        f"in {proxy.title}, {_members_weight(service)}, but {theirs}: for equal shares, write {remedy}",
+        proxy.head.heading,
+    )
+
+
+def unequal_static_weights(services: Iterable[ServiceSettings]) -> Iterator[str]:
+    """Yield a warning for each service whose members would get more requests than its `static_servers`."""
+    for number, service in enumerate(services):
+        if service.static_servers and service.match and full_weight(service) != service.weight:
+            yield (
+                f"services[{number}].weight: with `{service.weighted_by}`, {_members_weight(service)}, but a static "
+                f"server has {service.weight}: for equal shares, write `weight = {full_weight(service)}`"
+            )
+
+
+def _members_weight(service: ServiceSettings) -> str:
+    where = " in this balancer's zone" if service.prefer else ""
+    return f"each member{where} has weight {full_weight(service)}"
 
 
 def second_writer(proxy: Proxy) -> Iterator[Finding]:
