@@ -45,6 +45,7 @@ _OTHER_SETTINGS = {
     CheckFailure.TLS: "services.server_tls or ",
     CheckFailure.TLS_TIMEOUT: "services.server_tls or ",
     CheckFailure.RESPONSE: "services.protocol, services.server_tls or ",
+    CheckFailure.NO_SOCKET: "services.protocol, services.server_tls or ",
 }
 """The settings besides `services.check` that cause a failure if they do not fit the server."""
 
@@ -315,6 +316,10 @@ def _remedy_for_check(report: Report, service: str, seen: RunningServer) -> str:
 
 
 def _check(report: Report, service: str, seen: RunningServer) -> Stage:
+    if instead := report.check_details.instead_of_check(service, seen.name):
+        if seen.up:
+            return _passes("check", f"none: {instead}", service=service)
+        return _fails("check", report.why_down(service, seen), service=service)
     if not seen.checked:
         target = _check_target(report, service, seen)
         other_check = report.check_details.other_check(service, seen.name)
@@ -324,7 +329,10 @@ def _check(report: Report, service: str, seen: RunningServer) -> Stage:
     if not seen.up:
         remedy = _remedy_for_check(report, service, seen)
         return _fails("check", report.why_down(service, seen), remedy=remedy, setting="services.check", service=service)
-    return _passes("check", "passing", setting="services.check", service=service)
+    if seen.check_off:
+        return _passes("check", "turned off in HAProxy", service=service)
+    text = f"still up, but the last one failed: {seen.check_failure}" if seen.check_failure else "passing"
+    return _passes("check", text, setting="services.check", service=service)
 
 
 def with_setting(report: Report, assignment: str) -> Report:

@@ -114,7 +114,9 @@ def rows_to_judge(overview: Overview) -> Iterator[tuple[str, schema.Server]]:
         names = overview.servers_in(backend.service, SUSPECT)[: max(MIN_JUDGED, MAX_JUDGED // len(affected))]
         running = report.running.backends.get(backend.service, {}) if report.running else {}
         for row in server_rows(report, NOT_ASKED, backend, names):
-            if (seen := running.get(row["name"])) and seen.checked and not seen.check_failure:
+            seen = running.get(row["name"])
+            has_check = not report.check_details.instead_of_check(backend.service, row["name"])
+            if seen and has_check and seen.checked and not seen.check_failure:
                 row["check"] = "OK"  # what the figures would say
             if seen and seen.may_return and (backend.service, seen.name) not in report.health:
                 row["up"] = None  # it is back from maintenance, and no check has failed since

@@ -33,7 +33,7 @@ class CheckFailure(StrEnum):
 
     NONE = ""
     TRAFFIC = "connections for clients' requests failed"
-    NO_SOCKET = "HAProxy could not open a socket"
+    NO_SOCKET = "the server closed the connection, or HAProxy could not open a socket"
     CONNECT_TIMEOUT = "connection timed out"
     REFUSED = "connection refused or host unreachable"
     TLS_TIMEOUT = "TLS handshake timed out"

@@ -21,6 +21,7 @@ from rosterd.model import (
     Backend,
     Entry,
     Member,
+    Options,
     Running,
     RunningServer,
     Server,
@@ -28,6 +29,7 @@ from rosterd.model import (
 )
 from rosterd.model.layered import changed_keys, with_changes
 from rosterd.model.running import CheckFailure
+from rosterd_node.server_keywords import is_on, keywords_of, value_of
 from rosterd_node.tags import REGISTRAR
 
 NOTHING: Final[Mapping[str, RunningServer]] = {}
@@ -82,6 +84,18 @@ class CheckDetails:
     overdue: frozenset[ServerKey] = frozenset()
     members: Mapping[str, Entry] = field(default_factory=dict, compare=False, repr=False)
     declared: Container[str] = field(default=(), compare=False, repr=False)
+    options: Mapping[ServerKey, Options] = field(default_factory=dict, compare=False, repr=False)
+
+    def instead_of_check(self, service: str, server: str) -> str:
+        """Return what decides the health of a server without a check; empty if it has one, or may have."""
+        options = self.options.get((service, server))
+        if options is None or is_on("check", options) or any("$" in each for each in keywords_of(options)):
+            return ""
+        if tracked := value_of("track", options):
+            return f"it tracks {tracked}"
+        if is_on("agent-check", options):
+            return "only its agent check decides"
+        return "its line has no `check`, so only a command takes it out"
 
     def other_check(self, service: str, server: str) -> str:
         """Return the remedy if the default check fails on an application that works."""
@@ -97,11 +111,17 @@ class CheckDetails:
             return f"its agent says {server.out_by_agent.value}"
         if server.out_by_tracked is not AdminState.READY:
             return f"the server that it tracks is in {server.out_by_tracked.value}"
+        if not failure and (instead := self.instead_of_check(service, server.name)):
+            return f"down without a check of its own: {instead}"
         if server.rising and not failure:
             overdue = f"health check overdue: {request} has no response, while other servers respond"
             return overdue if (service, server.name) in self.overdue else "waiting for its health checks to pass"
         if failure in (CheckFailure.NONE, CheckFailure.TRAFFIC):
             return failure.value or "not by its check"
+        return self._failed_check(service, server, request, port)
+
+    def _failed_check(self, service: str, server: RunningServer, request: str, port: int | None) -> str:
+        failure = server.check_failure
         if failure.is_unreachable and port and " on port " not in request:
             request += f" on port {port}"
         offer = ""

@@ -699,7 +699,9 @@ class Reconciler:
     def check_details(self) -> CheckDetails:
         requests = self.rollout.last_good_or_candidate.check_requests
         members = self.membership.table.entries
-        return CheckDetails(requests, self.observer.check_statuses, self.overdue.out, members, self.catalog.claims)
+        contents = self.decider.outcome.desired.contents if self.decider.outcome else None
+        statuses, options = self.observer.check_statuses, contents.options if contents else {}
+        return CheckDetails(requests, statuses, self.overdue.out, members, self.catalog.claims, options)
 
     @property
     def _stale_at(self) -> float | None:

@@ -103,6 +103,30 @@ def test_node_that_gets_traffic_has_all_stages() -> None:
     assert all(stage["holds"] for stage in answer["stages"])
 
 
+@pytest.mark.parametrize(
+    ("options", "seen", "words"),
+    [
+        ("check", {}, "passing"),
+        ('"${OPTIONS[*]}"', {}, "passing"),
+        ("maxconn check", {}, "none: its line has no `check`"),
+        ("check no-check", {}, "none"),
+        ("agent-check", {}, "none: only its agent"),
+        ("agent-check", {"up": False, "out_by_agent": AdminState.DRAIN}, "its agent says drain"),
+        ("track main/web-1", {}, "none: it tracks main/web-1"),
+        ("track main/web-1", {"up": False}, "it tracks main/web-1"),
+        ("check", {"check_off": True}, "turned off"),
+        ("check", {"check_failure": CheckFailure.TIMEOUT}, "the last one failed"),
+        ("check", {"up": False, "check_failure": CheckFailure.NO_SOCKET}, "closed the connection"),
+    ],
+)
+def test_only_a_check_that_passes_is_called_passing(options, seen, words):
+    found = report(WEB, runs={"web-1": seen})
+    details = replace(found.check_details, options={("nodes", "web-1"): tuple(options.split())})
+    stage = explanation(replace(found, check_details=details), "web-1")["stages"][-1]
+    assert (stage["stage"], stage["holds"]) == ("check", seen.get("up", True))
+    assert words in stage["text"]
+
+
 def test_invalid_tag_of_a_node_that_still_serves_is_the_first_reason() -> None:
     """An operator may wonder why a new weight has no effect."""
     before = report(WEB).decision
