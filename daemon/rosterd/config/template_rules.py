@@ -32,7 +32,7 @@ from rosterd.proxy.config_text.diagnostics import template_line
 from rosterd.proxy.config_text.parser import ParsedSection, Section, sections_of
 from rosterd.proxy.runtime_api.responses import Recent
 from rosterd.settings import ProxySettings, ServiceSettings, TlsSettings
-from rosterd_node.server_keywords import is_disabled, is_on, values_of
+from rosterd_node.server_keywords import is_disabled, values_of
 
 MAX_RULES_SHOWN = 10
 
@@ -224,7 +224,7 @@ def _of_service(service: _Service, first_lines: Iterable[int]) -> Iterator[Broke
             if line.name == server.name:
                 yield from _of_line(line, server)
     for line in lines if service.weighted_by else ():
-        if is_on("agent-check", line.options):
+        if "agent-check" in line.options:  # by words, as in `is_disabled`
             has = f"service {service.name} has `{service.weighted_by}` in the settings"
             remedy = "leave one of the two out: each sets the weights"
             yield BrokenRule(f"{has}, and its servers have an agent check", remedy, line.number, line.text)
