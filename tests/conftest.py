@@ -6,14 +6,13 @@ mean that all tests ran. A test that is expected to fail (`xfail`) is not a skip
 
 import gc
 import os
-import signal
 from collections.abc import Generator
 from pathlib import Path
 from typing import TypeVar
 
 import pytest
 
-from tests import repeats
+from tests import repeats, surroundings
 from tests.distribution import FilesAndLongTests, long_ones_first
 from tests.forks import Forks
 from tests.shared_fixtures import SharedFixtures
@@ -27,9 +26,6 @@ pytest.register_assert_rewrite(*(f"tests.{file.parent.name}" for file in Path(__
 
 # A plugin of hypothesis would load trio in each worker, which no test uses.
 os.environ["HYPOTHESIS_NO_PLUGINS"] = "1"
-
-# A shell's background job ignores SIGINT, and so would the programs that tests interrupt.
-signal.signal(signal.SIGINT, signal.default_int_handler)
 
 IN_CI = os.environ.get("CI") == "true"
 
@@ -46,12 +42,19 @@ def pytest_configure(config: pytest.Config) -> None:
     if report_file := os.environ.pop(repeats.VARIABLE, ""):
         config.pluginmanager.register(repeats.Repeats(Path(report_file).absolute()))
     is_worker = hasattr(config, "workerinput")
-    if not is_worker:
+    is_slowed_by_coverage = "COVERAGE_PROCESS_START" in os.environ
+    if not is_worker and not is_slowed_by_coverage:
         config.pluginmanager.register(Stopwatch())
     uses_xdist = config.getoption("numprocesses", None) is not None or is_worker
     is_overruled = uses_xdist or config.option.usepdb
     if config.option.forks > 0 and not is_overruled:
         config.pluginmanager.register(Forks(config.option.forks))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_sessionstart() -> None:
+    """Reset the surroundings: after pytest has chosen its own colours, and before xdist starts its workers."""
+    surroundings.reset()
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)

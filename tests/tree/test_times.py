@@ -30,6 +30,7 @@ def test_table_takes_the_files_that_ran_whole_and_keeps_the_others(tmp_path):
     for name in ("old", "new", "picked"):
         (tmp_path / f"test_{name}.py").write_text(SUITE)
     environ = os.environ | {"PYTEST_ADDOPTS": "", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTHONPATH": str(TREE)}
+    environ.pop("COVERAGE_PROCESS_START", None)
     for arguments in (["test_old.py", "--forks=2"], ["test_new.py"], ["test_picked.py::test_it[a]"]):
         command = [sys.executable, "-m", "pytest", "-p", "tests.conftest", f"--basetemp={tmp_path}/base", *arguments]
         subprocess.run(command, cwd=tmp_path, env=environ, check=True, timeout=600)
