@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 POLL_S = 0.02
+MAX_REST_S = 0.1
 WITHIN_S = 90.0
 """The limit of every wait: most conditions hold within a moment, but a busy machine may need long."""
 
@@ -26,19 +27,23 @@ def until(
     Raises:
         TimeoutError: the condition did not hold within this time.
     """
-    give_up_at = time.monotonic() + within
+    began_at = time.monotonic()
     while True:
         cpu_before_s = time.thread_time()
         if found := condition():
             return found
-        if time.monotonic() > give_up_at:
+        waited_s = time.monotonic() - began_at
+        if waited_s > within:
             raise TimeoutError(f"waited {within:g} s for {what}\n{details()}".rstrip())
-        time.sleep(max(every_s, _rest_s(time.thread_time() - cpu_before_s)))
+        time.sleep(max(every_s, _rest_s(time.thread_time() - cpu_before_s, waited_s)))
 
 
-def _rest_s(cpu_s: float) -> float:
-    """A costly condition is polled less often, or it would take the CPU from the programs that it waits for."""
-    return min(30 * cpu_s, 0.1)
+def _rest_s(cpu_s: float, waited_s: float) -> float:
+    """Return the pause before the next poll, which grows with the cost of the condition and the length of the wait.
+
+    Polls take the CPU from the programs that they wait for, which also have to respond to each.
+    """
+    return min(max(30 * cpu_s, waited_s / 10), MAX_REST_S)
 
 
 def throughout(condition: Callable[[], bool], seconds: float, what: str) -> None:

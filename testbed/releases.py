@@ -73,4 +73,9 @@ def install(commit: str, directory: Path) -> Release:
         f"#!{sys.executable}\nimport sys\nsys.path[:0] = {path}\nfrom rosterd.__main__ import main\nmain()\n"
     )
     program.chmod(0o755)
-    return Release(tree, (str(program),), site)
+    return installed_in(directory)
+
+
+def installed_in(directory: Path) -> Release:
+    """Return the release that `install` has put into a directory."""
+    return Release(directory / "tree", (str(directory / "bin" / "rosterd"),), directory / "site")

@@ -16,6 +16,11 @@ import pytest
 from tests.distribution import batches_of
 
 FORK = multiprocessing.get_context("fork")
+WORKER_PLUGIN = "forked-worker"
+
+
+def is_fork(config):
+    return config.pluginmanager.has_plugin(WORKER_PLUGIN)
 
 
 class Batches:
@@ -99,7 +104,7 @@ class Worker:
         self.reports.close()
         self._separate_output()
         self._config._tmp_path_factory._basetemp = directory
-        self._config.pluginmanager.register(self)
+        self._config.pluginmanager.register(self, WORKER_PLUGIN)
         try:
             with suppress(KeyboardInterrupt, BrokenPipeError):  # the parent has been interrupted, and says so
                 while batch := batches.take():

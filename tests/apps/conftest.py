@@ -6,16 +6,15 @@ from testbed.haproxy_process import version_under_test
 from tests.apps.applications import create_sites, install
 from tests.apps.balancers import Cluster
 from tests.apps.clients import failed
+from tests.support.once import filled_once
 
 ROW = "{:<20}{:<40}{:>14}{:>14}"
 
 
 @pytest.fixture(scope="session")
-def sites(tmp_path_factory):
+def sites(pytestconfig):
     install()
-    directory = tmp_path_factory.mktemp("sites")
-    create_sites(directory)
-    return directory
+    return filled_once(pytestconfig, "sites", create_sites)
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 from tests.support.clean_environment import clean_environment
 
 
-@pytest.fixture(scope="session", autouse=True)
+@pytest.fixture(scope="package", autouse=True)
 def clean_start() -> Iterator[None]:
     """Hundreds of processes start in these tests."""
     with clean_environment():
