@@ -14,7 +14,7 @@ from testbed.polling import until
 from testbed.serf_agent import SerfAgent
 from tests.simulation.absences.gossip import RECONNECT_INTERVAL_S, Agent, Gossip, Timeouts
 
-pytestmark = [pytest.mark.minutes, pytest.mark.release]
+pytestmark = pytest.mark.minutes
 
 TIMEOUTS = Timeouts(reconnect_s=90.0, tombstone_s=20.0)
 WITHIN_S = 180.0

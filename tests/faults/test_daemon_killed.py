@@ -17,10 +17,14 @@ import pytest
 
 from testbed.balancer import Balancer, WebNode
 from testbed.haproxy_process import BINARY
+from testbed.shipped import OUTLINE
 from tests.faults.schedule import moments
 
 KILLS = int(os.environ.get("KILLS", "60"))
 """Each needs a start of the daemon: seconds on a slow machine. `make faults KILLS=200` finds rarer problems."""
+
+FEW_KILLS = 12
+"""More follow, up to `KILLS`, until enough runs have had a reload."""
 
 FIRST_LATEST_S = 0.5
 LONGER, SHORTER = 1.2, 0.65
@@ -34,20 +38,25 @@ _SERVER = re.compile(r"^    server (?P<name>\S+) (?P<at>\S+) id \d+ weight (?P<w
 
 
 @pytest.mark.minutes
-@pytest.mark.release
-def test_file_is_valid_and_no_request_fails_when_the_daemon_is_killed_at_random_moments(tmp_path: Path) -> None:
+@pytest.mark.parametrize("kills", [min(FEW_KILLS, KILLS), pytest.param(KILLS, marks=pytest.mark.release)])
+def test_file_is_valid_and_no_request_fails_when_the_daemon_is_killed_at_random_moments(
+    tmp_path: Path, kills: int
+) -> None:
     """The file always has one of the desired states, and HAProxy has the last one in the end.
 
     Each run of the daemon has an edit that needs a reload, so some kills are between write, check, rename and reload.
     """
     when = moments()
     with Balancer(tmp_path, {"reload": {"debounce_s": 0.0, "min_interval_s": 0.0, "max_old_workers": 50}}) as balancer:
+        balancer.edit_template(OUTLINE)
         balancer.start()
         webs = [balancer.add_web(weight=WEIGHTS[0]) for _ in range(2)]
         balancer.wait_served(*webs)
         with balancer.traffic(rate=50.0), changing(balancer, webs):
             latest_s = FIRST_LATEST_S
-            for _ in range(KILLS):
+            for killed in range(KILLS):
+                if killed >= kills and len(balancer.daemon.events("proxy.reloaded")) > kills / 10:
+                    break
                 assert balancer.daemon.process is not None
                 balancer.daemon.end(signal.SIGKILL)
                 assert_valid_file(balancer, webs)
@@ -61,7 +70,7 @@ def test_file_is_valid_and_no_request_fails_when_the_daemon_is_killed_at_random_
         balancer.wait_served(*webs)
         assert {path.name for path in tmp_path.iterdir() if path.name.startswith(".haproxy.cfg")} == set()
         assert balancer.daemon.command("plan").stdout.startswith("nothing")
-        assert len(balancer.daemon.events("proxy.reloaded")) > KILLS / 10
+        assert len(balancer.daemon.events("proxy.reloaded")) > kills / 10
 
 
 @contextmanager

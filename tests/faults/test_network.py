@@ -15,7 +15,8 @@ from testbed.haproxy_process import ISLAND_PORT
 from testbed.island import Island
 from testbed.serf_agent import SerfAgent
 
-CUTS_S = (20.0, 60.0, 180.0)
+CUTS_S = (60.0,)
+FURTHER_CUTS_S = (20.0, 180.0)
 """Serf needs some ten seconds to detect the failure of each member; a hold ends long before the longest cut."""
 
 NOTICED_WITHIN_S = 59.0
@@ -50,15 +51,15 @@ def stack() -> Iterator[ExitStack]:
 
 
 @pytest.mark.minutes
-@pytest.mark.release
-def test_isolated_balancer_keeps_its_servers(tmp_path: Path, stack: ExitStack) -> None:
-    """Three balancers are isolated for 20, 60 and 180 s, and serve at once afterwards."""
-    places = [island_balancer(stack, tmp_path / f"{cut:.0f}") for cut in CUTS_S]
+@pytest.mark.parametrize("cuts_s", [CUTS_S, pytest.param(FURTHER_CUTS_S, marks=pytest.mark.release)], ids=str)
+def test_isolated_balancer_keeps_its_servers(tmp_path: Path, stack: ExitStack, cuts_s: tuple[float, ...]) -> None:
+    """A balancer is isolated for each of these times, and serves at once afterwards."""
+    places = [island_balancer(stack, tmp_path / f"{cut:.0f}") for cut in cuts_s]
     reloads = [balancer.daemon.status()["reloads"] for _, balancer, _ in places]
     begin = time.monotonic()
     for island, _, _ in places:
         island.cut()
-    for cut, (island, balancer, webs), before in zip(CUTS_S, places, reloads, strict=True):
+    for cut, (island, balancer, webs), before in zip(cuts_s, places, reloads, strict=True):
         keeps_its_servers(balancer, webs, begin + cut)
         if cut > NOTICED_WITHIN_S:
             assert balancer.daemon.events("guard.engaged") != []

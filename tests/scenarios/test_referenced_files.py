@@ -411,7 +411,6 @@ def test_edit_is_tried_again_when_its_file_appears(site):
     assert site.changed_file("Lua", rejected=True)["file"] == str(script)
 
 
-@pytest.mark.release
 def test_script_that_fails_only_at_the_start_is_rejected(site):
     script = site.lists / "start.lua"
     script.write_text("local x = 1\n")
@@ -425,7 +424,6 @@ def test_script_that_fails_only_at_the_start_is_rejected(site):
         site.wait_blocked(NEW)
 
 
-@pytest.mark.release
 def test_list_that_hangs_is_rejected(site):
     site.daemon.environ = ENVIRON
     site.serve()
