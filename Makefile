@@ -1,7 +1,7 @@
 # Each target does its own set-up first; where all is in place that takes no time.
 .DEFAULT_GOAL := help
-suites := test unit scenarios examples packaging compat e2e faults apps pairs monitoring machines browser bench-smoke
-.PHONY: $(suites) test-all times help help-all setup demo simulate images matrix haproxy serf soak fresh lint audit docs mutants bench logs lock dist deb release machine-debs clean
+suites := test unit processes scenarios examples packaging compat e2e faults apps pairs monitoring machines browser bench-smoke
+.PHONY: $(suites) test-all times coverage help help-all setup demo simulate images matrix haproxy serf soak fresh lint audit docs mutants bench logs lock dist deb release machine-debs clean
 MAKEFLAGS += --no-builtin-rules --no-print-directory
 # haproxy lies in sbin, which is not in every user's PATH.
 export PATH := $(PATH):/usr/local/sbin:/usr/sbin:/sbin
@@ -17,15 +17,17 @@ SHELL_SCRIPTS = $(shell grep -rlIE --exclude='*.py' --exclude='*.md' '^.(!.*\b(b
 # When make itself is ended, the program gets a signal to end too.
 attended = @trap 'interrupted=yes' INT; setpriv --pdeathsig TERM $(1) || { code=$$?; [ "$$interrupted" ] || exit $$code; }
 
-# The rule of all suites. A suite below sets what differs: the level of compose/setup, its folders (none: those of
+# The rule of all suites. A suite below sets what differs: the levels of compose/setup, its folders (none: those of
 # setup.cfg), and options of pytest. Paths in T replace the folders. The one-letter variables are older names of T.
 level = test
 paths = tests/$@
+# Python chooses the encoding of file names at its start. tests/surroundings.py resets all else that tests inherit.
+$(suites) coverage: export LC_ALL = C.UTF-8
 $(suites):
-	@compose/setup $(level)
+	@for level in $(level); do compose/setup $$level || exit; done
 	@.venv/bin/python -m pytest $(if $(paths),-o testpaths='$(paths)') $(options) $(T)
 
-usual := demo logs test unit lint docs images deb clean help-all
+usual := demo logs test unit processes e2e machines lint docs images deb clean help-all
 # Lists the targets whose names match a pattern, each with the text after its `##`.
 list = @awk -F ':.*\#\# ' '/^($(1)):.*\#\# / {printf "  make %-10s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
 
@@ -47,6 +49,13 @@ test: options = --forks=8
 unit: ## Run the tests that start no other program of the product
 unit: options = --forks=3
 
+process_folders := tree contract integration scenarios examples faults fuzz compat apps monitoring pairs twins page packaging
+process_levels := faults apps monitoring browser
+processes: ## Run all tests that start programs, but no containers, in one session; some need root
+processes: level = $(process_levels)
+processes: paths = $(addprefix tests/,$(process_folders))
+processes: options = -n 6 --dist loadfile
+
 scenarios: ## Run the slow tests of the whole daemon: edits, routes, drains, crashes, certificates, key rotation
 scenarios: options = -n 6 --dist loadfile $(S)
 
@@ -60,7 +69,7 @@ images: ## Build the container images; needs only Docker and Python 3
 	@python3 -m compose.containers.images
 
 compat: ## Upgrade from each release under load, roll back, and mix versions; needs the git history
-compat: options = -n 5 $(K)
+compat: options = -n 5 --dist loadfile $(K)
 
 e2e: ## Test the cluster in containers; installs and starts an engine where none answers
 e2e: level = e2e
@@ -122,9 +131,24 @@ browser: level = browser
 browser: paths = tests/page
 browser: options = $(B)
 
-test-all: ## Before a release: run every suite whole, on all versions and systems; takes hours, and needs root
-	@$(MAKE) --jobs=1 --keep-going lint docs $(filter-out unit,$(suites)) simulate matrix fresh soak PAIRS=all
-	@$(MAKE) unit T='-m "hypothesis or seeded" --hypothesis-profile ci'
+test-all: ## Before a release: run every suite whole, on all versions and systems (PARTS="faults pairs"); takes hours, and needs root
+	@.ci/all $(PARTS)
+
+# The tests of the page and of packaging are about other code than daemon/. Measuring slows the programs, so a test may
+# miss a deadline; the report follows anyway.
+coverage: ## Measure the branch coverage of daemon/ under the tests without containers, into build/coverage (T as for a suite)
+coverage: paths = $(addprefix tests/,unit $(filter-out page packaging,$(process_folders)))
+coverage: export COVERAGE_TREE = $(CURDIR)
+coverage: export COVERAGE_RCFILE = $(CURDIR)/tests/coverage.ini
+coverage:
+	@for level in mutants $(filter-out browser,$(process_levels)); do compose/setup $$level || exit; done
+	@rm -rf build/coverage
+	@mkdir -p build/coverage
+	-@COVERAGE_PROCESS_START="$$COVERAGE_RCFILE" .venv/bin/python -m pytest -o testpaths='$(paths)' --forks=5 -m 'not release' $(T)
+	@.venv/bin/python -m coverage run --source=daemon /dev/null
+	@.venv/bin/python -m coverage combine --quiet
+	@.venv/bin/python -m coverage report >build/coverage/report.txt
+	@cat build/coverage/report.txt
 
 times: ## Renew tests/times.tsv from the tests that have run here since the last renewal; the longest files start first
 	@compose/setup test

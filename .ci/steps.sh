@@ -103,9 +103,9 @@ install_newest_compose() {
 clone_for_newest_python() { # FOLDER
     local version
     version=$(sed -n 's/.*Python :: \(3\.[0-9]*\)$/\1/p' setup.cfg | tail -n 1)
-    when_idle micromamba create --yes --quiet --prefix "$work/python" --channel conda-forge "python=$version" &&
+    micromamba create --yes --quiet --prefix "$work/python" --channel conda-forge "python=$version" &&
         git clone --quiet . "$1" &&
-        PYTHON=$work/python/bin/python when_idle make -C "$1" setup
+        PYTHON=$work/python/bin/python make -C "$1" setup
 }
 
 # --- What has changed --------------------------------------------------------------------------------------------------

@@ -11,7 +11,7 @@ One file for each place that something is deployed to, and one for each tool's n
 - `bench.lock`: what `make bench` needs besides.
 - `docs.lock`: what `make docs` needs; it goes into an environment of its own.
 - `audit.lock`: the same for `make audit`.
-- `mutants.lock`: what `make mutants` needs besides.
+- `mutants.lock`: what `make mutants` and `make coverage` need besides.
 - `browser.lock`: what `make browser` needs besides, without dependencies: of one package only a script is used, and the
   other has none.
 - `matrix.lock`: what `make matrix` needs besides; it goes into folders of its own, never into .venv.

@@ -63,6 +63,10 @@ OLD_WORKERS_END_S = 10.0
 PROGRAM = (sys.executable, "-m", "rosterd")
 """The command itself, for a daemon that must not be forked from a process of the tests."""
 
+IS_COVERAGE_MEASURED = "COVERAGE_PROCESS_START" in os.environ
+SAVES_COVERAGE_S = 15.0
+"""A daemon that is killed loses what `make coverage` has measured, so it gets this time to stop."""
+
 _NO_TEMPLATE = "{% if"
 
 Json = dict[str, Any]
@@ -183,6 +187,9 @@ class Daemon:
 
     def close(self) -> None:
         """End the process, whatever its state."""
+        if self.process is not None and IS_COVERAGE_MEASURED:
+            with suppress(subprocess.TimeoutExpired):
+                self.end(within=SAVES_COVERAGE_S)
         if self.process is not None and self.process.poll() is None:
             self.process.kill()
             self.process.wait(STOP_WITHIN_S)

@@ -21,6 +21,7 @@ import ctypes
 import gc
 import json
 import os
+import posix
 import runpy
 import signal
 import socket
@@ -45,6 +46,9 @@ _MAX_REQUEST_BYTES = 1 << 20
 _POLL_S = 0.01
 _PR_SET_CHILD_SUBREAPER = 36
 _ONE_REQUEST_AT_A_TIME = threading.Lock()
+
+_exit_unmeasured = posix._exit
+"""Under `make coverage`, `os._exit` first writes a file. A process that only forks need not, and a renderer may not."""
 
 
 @dataclass
@@ -152,7 +156,7 @@ def _fork_at_request(channel: socket.socket) -> str:
     while True:
         request, files, *_ = socket.recv_fds(channel, _MAX_REQUEST_BYTES, 3)
         if not request:
-            os._exit(0)
+            _exit_unmeasured(0)
         if between := os.fork():
             for descriptor in files:
                 os.close(descriptor)
@@ -160,7 +164,7 @@ def _fork_at_request(channel: socket.socket) -> str:
             continue
         parent = os.getpid()
         if os.fork():
-            os._exit(0)
+            _exit_unmeasured(0)
         break
     wanted = json.loads(request)
     _become(wanted, files)
@@ -235,7 +239,7 @@ def _render(stdin: int, environ: Mapping[str, str]) -> NoReturn:
         render_process.main()
         code = 0
     finally:
-        os._exit(code)
+        _exit_unmeasured(code)
 
 
 if __name__ == "__main__":

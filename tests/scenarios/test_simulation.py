@@ -1,25 +1,12 @@
-"""Random incidents in clusters with virtual time; `make simulate` runs many more of them, in CI too."""
+"""Chosen incidents in clusters with virtual time; `make simulate` runs random ones, in CI too."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
-from tests.simulation.absences.histories import SETUPS, run_history, setup_of
 from tests.simulation.manner import LEASTCONN, SHARING
-from tests.simulation.run import Size, broken_law, first_broken
+from tests.simulation.run import Size, broken_law
 from tests.simulation.script import KINDS, Incident, script_of
-
-SIZE = Size(members=6, balancers=2, incidents=25)
-SEEDS_EACH = 8
-
-
-@pytest.mark.parametrize("first", [1, 1001, 2001, 3001])
-async def test_laws_hold_for_random_incidents(tmp_path: Path, first: int) -> None:
-    """`make simulate` repeats a failure with the same seed, and reduces its script to the necessary incidents."""
-    broken = await first_broken(tmp_path, range(first, first + SEEDS_EACH), SIZE)
-    assert broken is None, f"SEEDS={broken.seed}-{broken.seed} make simulate"
 
 
 async def test_service_is_in_panic_mode_for_an_hour_without_further_log_lines(tmp_path: Path) -> None:
@@ -44,8 +31,3 @@ def test_scripts_have_all_kinds_of_incidents_and_depend_only_on_the_seed() -> No
     scripts = [script_of(seed, length=100, members=6, balancers=2) for seed in (1, 1, 2)]
     assert scripts[0] == scripts[1] != scripts[2]
     assert {incident.what for script in scripts for incident in script} == set(KINDS)
-
-
-@pytest.mark.parametrize("seed", range(len(SETUPS)), ids=lambda seed: setup_of(seed).name)
-async def test_living_members_serve_a_minute_after_long_absences(tmp_path, seed):
-    assert await run_history(tmp_path, seed) > 0

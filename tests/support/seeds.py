@@ -1,4 +1,4 @@
-"""How many seeds a randomised unit test tries. Such a test has the mark `seeded`, by which CI runs it with all."""
+"""How many seeds a randomised unit test tries. Such a test has the mark `seeded`, which `make test-all` selects."""
 
 from hypothesis import settings
 

@@ -22,7 +22,10 @@ OLD_VARIABLES: Final = {
     "machines": "C",
     "browser": "B",
 }
-VARIABLES: Final = [*((suite, "T") for suite in ("test", "unit", "pairs", *OLD_VARIABLES)), *OLD_VARIABLES.items()]
+VARIABLES: Final = [
+    *((suite, "T") for suite in ("test", "unit", "processes", "pairs", *OLD_VARIABLES)),
+    *OLD_VARIABLES.items(),
+]
 
 
 @pytest.mark.parametrize(("suite", "variable"), VARIABLES)

@@ -1,5 +1,6 @@
-"""The releases' part of `make simulate`. The variables in `KINDS` have the seeds.
+"""The releases' part of `make simulate`.
 
+The variables in `KINDS` have the seeds: `1-100`, or `1-100/10` for every tenth.
 `MAX_S` limits the time of each kind, and `JOBS` the number of processes.
 """
 
@@ -26,8 +27,9 @@ KINDS = (
 
 def holds(variable, default, kind, title):
     """Run the sequences of one kind, print the result, and return whether all have kept the laws."""
-    first, _, last = os.environ.get(variable, default).rpartition("-")
-    seeds, held = range(int(first or 1), int(last) + 1), 0
+    span, _, step = os.environ.get(variable, default).partition("/")
+    first, _, last = span.rpartition("-")
+    seeds, held = range(int(first or 1), int(last) + 1, int(step or 1)), 0
     give_up_at = time.monotonic() + float(os.environ.get("MAX_S") or math.inf)
     processes = ProcessPoolExecutor(int(os.environ.get("JOBS") or os.cpu_count() or 1))
     try:
