@@ -1,7 +1,7 @@
-"""`python -m tests.prefetch`: brings what `make browser` and `make matrix` would fetch.
+"""`python -m tests.prefetch`: brings what `make apps`, `make browser` and `make matrix` would fetch.
 
-These are oauth2-proxy, and other versions of HAProxy and Serf. What cannot be had is named; the suite that needs it
-tries again.
+These are the stock applications, oauth2-proxy, and other versions of HAProxy and Serf. What cannot be had is named; the
+suite that needs it tries again.
 """
 
 from __future__ import annotations
@@ -14,11 +14,13 @@ from subprocess import SubprocessError
 from testbed.programs.fetch import fetch
 from testbed.programs.packages import FetchFailedError
 from testbed.programs.versions import PROGRAMS
+from tests.apps import applications
 from tests.page import oauth2_proxy
 
 
 def fetches() -> Iterator[tuple[str, Callable[[], object]]]:
     """Yield what is to be brought, each with its name."""
+    yield "applications", applications.install
     yield "oauth2-proxy", oauth2_proxy.install
     for program in PROGRAMS.values():
         for version in program.versions:
