@@ -82,7 +82,7 @@ def check_old_commands(balancer, commit, release, node):
     assert balancer.command(release, "plan").stdout.startswith(("nothing", "reload"))
 
 
-def check_old_names(balancer, commit, mark):
+def check_old_names(balancer, commit, mark, was_noted):
     """The first release's files have old names: each gives one warning, and events have their old names."""
     is_old = commit == FIRST
     ready = "state.completed" if is_old else "daemon.ready"
@@ -90,7 +90,8 @@ def check_old_names(balancer, commit, mark):
     names = {event["event"] for event in balancer.daemon.get("/v1/events")["events"]}
     assert names & {"state.completed", "daemon.ready"} == {ready}
     acts = balancer.succeed(PRESENT, "events", "--acts", "--json").splitlines()
-    assert [json.loads(line)["event"] for line in acts] == ["server.taken_out" if is_old else "server.manual_state_set"]
+    found_state = "server.taken_out" if is_old else "server.manual_state_set"
+    assert [json.loads(line)["event"] for line in acts] == ([] if was_noted else [found_state])
     keys = ["proxy.errors_503_file", "proxy.errors_503_file", "proxy.retry", "proxy.check_spread_s"]
     expected = sorted([*keys, "ROSTERD_PROXY__ERRORS_503_FILE"]) if is_old else []
     balancer.until(lambda: len(balancer.daemon.events("config.name_deprecated", mark)) >= len(expected), "warnings")
@@ -134,12 +135,14 @@ def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path
             if commit != FIRST:
                 check_recording(balancer, release, PRESENT)
 
+            # From 0.9.0 on the manual state is stored, so the next daemon does not log it as a new act.
+            was_noted = (balancer.directory / "manual-states.json").exists()
             mark = balancer.switch_to(PRESENT)
             assert balancer.daemon.status()["version"] == __version__
             assert balancer.daemon.status()["reloads"] <= 1
             check_serving()
             assert sorted(offered - served(balancer)) == []
-            check_old_names(balancer, commit, mark)
+            check_old_names(balancer, commit, mark, was_noted)
             check_old_commands(balancer, commit, release, nodes[0])
             if commit != FIRST:
                 check_recording(balancer, PRESENT, release)
