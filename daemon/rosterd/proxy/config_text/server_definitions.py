@@ -93,6 +93,8 @@ def server_definitions(text: str, environment: Environment) -> Mapping[ServerKey
 
 def common_definition(definitions: Sequence[ServerDefinition]) -> ServerDefinition | None:
     """Return one of the definitions if they agree in endpoint and checks; None if HAProxy's choice would matter."""
+    if len(definitions) == 1:
+        return definitions[0]
     kinds = {(each.endpoint, each.options.check, each.options.agent_check, each.options.track) for each in definitions}
     return definitions[-1] if len(kinds) == 1 else None
 
