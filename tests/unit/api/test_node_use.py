@@ -1,4 +1,7 @@
-"""The verdicts of one balancer that need a state which is slow to set up. tests/faults/test_deploys.py has the rest."""
+"""The verdicts of one balancer that need a state which is slow to set up.
+
+tests/faults/test_drain_and_roll.py has the rest.
+"""
 
 from __future__ import annotations
 

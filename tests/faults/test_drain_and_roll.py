@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 
 from rosterd_node import state_handler
+from testbed import forked_rosterd
 from testbed.balancer import PROGRAM, Balancer, WebNode, until
 from testbed.loopback import RPC_PORT, free_port
 from testbed.serf_agent import SerfAgent
@@ -72,10 +73,10 @@ class Cluster:
 
     def run(self, command: str, *arguments: str, code: int = 0) -> str:
         """Run a command, check its exit code, and return its standard error."""
-        process = self.spawn(command, *arguments)
-        errors = process.communicate(timeout=240)[1]
-        assert process.returncode == code, errors
-        return errors
+        words = [command, "--settings", str(self.balancers[0].daemon.settings_file), *arguments]
+        done = forked_rosterd.run(words, os.environ, "", 240)
+        assert done.returncode == code, done.stderr
+        return done.stderr
 
     def spawn(self, command: str, *arguments: str, at: int = 0) -> subprocess.Popen[str]:
         words = [*PROGRAM, command, "--settings", str(self.balancers[at].daemon.settings_file), *arguments]
