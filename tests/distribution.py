@@ -3,6 +3,7 @@
 A worker takes a file at a time, so that what a module's fixture starts is started once. Files of the long folders whose
 tests share nothing are handed out test by test: a single one may take half a minute. Those folders come first, and the
 short tests of the others fill the gaps at the end. Within each group, the longest by `tests.times` comes first.
+A test with the mark `minutes` comes before all others.
 """
 
 from __future__ import annotations

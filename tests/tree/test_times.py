@@ -1,4 +1,4 @@
-"""Runs are measured, the table takes their times, and the longest batches start first."""
+"""Runs are measured, and the table takes their times."""
 
 import os
 import subprocess
