@@ -15,17 +15,30 @@ from testbed.containers.quick_start import failed
 from testbed.containers.released import images_of
 from testbed.markdown import Page
 from testbed.polling import until
-from tests.compat.releases import install
-from tests.e2e.own_config import BALANCER, EXAMPLE, TEMPLATE, Folder, Site
-from tests.e2e.web_machines import APP_PORT, WebMachine, websocket
+from tests.compat.releases import LAST, install
+from tests.e2e.own_config import BALANCER, EXAMPLE, PROJECT, TEMPLATE, Folder, Site
+from tests.e2e.web_machines import APP_PORT, WebMachine, download, websocket
 from tests.support.documented import RUNNING
 
 pytestmark = [needs_lab, pytest.mark.minutes]
 
 FIRST_WITH_EXAMPLE = "93adad50"
+FIRST_WITH_SCRIPT = "123b0d65"
 SETTINGS = "rosterd/rosterd.toml"
 READS_AND_WRITES = ("GET", "POST")
 STATS = "\nlisten stats\n    bind :1936\n    stats enable\n    stats uri /\n    stats admin if TRUE\n"
+OWN_SOCKET = "/var/lib/rosterd/admin.sock"
+DATABASES = """
+listen db
+    bind :5000
+    server main "${DB_HOST}:${DB_PORT}"
+    server spare 127.0.0.9:5001
+
+frontend databases
+    bind :5001
+    bind :5002
+    http-request return status 200 content-type text/plain lf-string "%[dst]:%[dst_port] "
+"""
 BLOCK_GOSSIP = """table ip gossip {
     chain in { type filter hook input priority 0; th dport { 7946, 7947 } drop; }
     chain out { type filter hook output priority 0; th dport { 7946, 7947 } drop; }
@@ -40,9 +53,13 @@ class Handler(BaseHTTPRequestHandler):
 HTTPServer(("127.0.0.1", 8098), Handler).serve_forever()
 """
 
+# The moments of a replacement, as conditions of the shell. They read the volume, since polling Docker is expensive.
+IS_PAUSED = '[ -S "$state/handover.sock" ]'
+IS_TRIED = '[ "$state/admin.sock" -nt replace.began ]'
+
 
 class Balancer(Folder):
-    """The example in the host's network, with a statistics page."""
+    """The example in the host's network, with a statistics page, a socket and fixed servers of its own."""
 
     def set_up(self, example=EXAMPLE):
         self.copy_example(example)
@@ -51,9 +68,26 @@ class Balancer(Folder):
         self.append(".env", f"GOSSIP_KEY={self.key}\n{files}\nADDRESS={self.host.address}\n")
         self.edit("compose.yaml", r"(?m)^  web:\n(    .*\n)+", "")
         self.edit(SETTINGS, "3000", str(APP_PORT))
-        self.append(TEMPLATE, STATS)
+        self.append(TEMPLATE, STATS + DATABASES)
+        self.edit(TEMPLATE, "global\n", f"global\n    stats socket {OWN_SOCKET} level admin\n")
+        self.set_variable("DB_HOST", "127.0.0.2")
+        self.set_variable("DB_PORT", "5001")
         self.run("docker compose up -d --wait balancer")
         return self
+
+    def set_variable(self, name, value):
+        self.edit("compose.yaml", "      LOGS_FORMAT", f'      {name}: "{value}"\n      LOGS_FORMAT')
+
+    def ask_own_socket(self, command):
+        return self.run(f"echo {command} | docker exec --interactive {BALANCER} socat -t 10 - {OWN_SOCKET}")
+
+    def databases(self):
+        """Return the addresses that ten requests to the fixed servers reach."""
+        return set(self.run("curl -fs --noproxy '*' 'http://127.0.0.1:5000/[1-10]'").split())
+
+    def assert_not_idle(self, node, reason):
+        done = self.attempt(f"docker compose exec balancer rosterd drain --local --force --wait 2 {node}")
+        assert (done.returncode, reason in done.stderr) == (10, True), done.stderr
 
     def rosterd(self, arguments):
         return self.attempt(f"docker compose exec balancer rosterd {arguments}").stdout
@@ -109,6 +143,7 @@ class Balancer(Folder):
     def signal_replace(self, name, when):
         """Start the script, and signal its process group at a moment, as a terminal does. Return its exit code."""
         lines = (
+            f"state=$(docker volume inspect --format '{{{{.Mountpoint}}}}' {PROJECT}_state); touch replace.began",
             "env --default-signal setsid ./replace >replace.log 2>&1 & pid=$!",
             f"until {when}; do kill -0 $pid; sleep 0.1; done",
             f"kill -{name} -$pid; wait $pid",
@@ -231,15 +266,75 @@ def test_page_runs_as_printed_and_loses_no_request(lab):
     until(lambda: "retired" not in str(first.containers()), "the old container's end", 60, every_s=0.5)
 
 
-@pytest.fixture(scope="module")
-def release(images, tmp_path_factory):  # noqa: ARG001  they fill the build cache
-    installed = install(FIRST_WITH_EXAMPLE, tmp_path_factory.mktemp("release"))
-    images_of(installed)
-    return installed
+def example_of(release):
+    return release.tree / EXAMPLE.relative_to(HOME)
 
 
-def test_copy_of_the_released_example_works_with_this_image(lab, release):
-    example = release.tree / EXAMPLE.relative_to(HOME)
+def released_balancer(lab, release):
+    """Return the example of a release, on its image. The host also has the image `present`."""
+    images = {"rosterd-balancer": images_of(release)["released-balancer"], "present": "rosterd-balancer"}
+    return Balancer(lab.add("lb", images)).set_up(example_of(release))
+
+
+def refuse_a_typo(balancer):
+    balancer.set_variable("ROSTERD_POLICY__NETWORKS", "192.0.2.0/24")
+    balancer.assert_refused("policy.networks")
+    balancer.edit("compose.yaml", ".*POLICY__NETWORKS.*\n", "")
+
+
+def interrupt_the_script(balancer):
+    before = balancer.containers()
+    assert balancer.signal_replace("INT", IS_TRIED) == 1
+    assert balancer.containers() == before
+    assert "Pid" in balancer.ask_own_socket("show info")
+
+
+def kill_the_script(balancer):
+    balancer.signal_replace("KILL", IS_TRIED)
+    until(lambda: "./replace" in balancer.rosterd("status"), "the advice to run the script again", every_s=1)
+
+
+def test_last_release_is_replaced_after_a_refusal_and_two_interruptions(lab, tmp_path):
+    balancer = released_balancer(lab, install(LAST, tmp_path))
+    address = balancer.host.address
+    web1 = WebMachine(lab, "web1", balancer.key, [balancer.host])
+    balancer.until_states(web1="UP")
+    balancer.ask_own_socket("disable server db/spare")
+    assert balancer.databases() == {"127.0.0.2:5001"}
+    balancer.run(f"docker tag present rosterd-balancer; cp {EXAMPLE}/replace .")
+    balancer.edit("compose.yaml", "127.0.0.2", "127.0.0.3")
+    balancer.edit("compose.yaml", "5001", "5002")
+    with download(lab.stranger, address, web1):
+        with lab.stranger.traffic(address, methods=READS_AND_WRITES) as responses:
+            refuse_a_typo(balancer)
+            interrupt_the_script(balancer)
+            kill_the_script(balancer)
+            balancer.run("./replace; docker compose exec balancer rosterd status --check")
+        assert failed(responses) == []
+        assert balancer.runs_present_image()
+        assert balancer.databases() == {"127.0.0.3:5002"}
+        balancer.assert_not_idle("web1", "1 in progress")
+    balancer.run(f"docker exec {BALANCER} rosterd drain --local --force --wait 60 web1")
+    balancer.until_one_container()
+
+
+def test_first_released_script_installs_this_image(lab, tmp_path):
+    balancer = released_balancer(lab, install(FIRST_WITH_SCRIPT, tmp_path))
+    web1 = WebMachine(lab, "web1", balancer.key, [balancer.host])
+    balancer.until_states(web1="UP")
+    with download(lab.stranger, balancer.host.address, web1):
+        with lab.stranger.traffic(balancer.host.address, methods=READS_AND_WRITES) as responses:
+            balancer.run("docker tag present rosterd-balancer; ./replace")
+        assert failed(responses) == []
+        assert balancer.runs_present_image()
+        balancer.assert_not_idle("web1", "-retired-")
+    balancer.run(f"docker exec {BALANCER} rosterd drain --local --force --wait 60 web1")
+    balancer.until_one_container()
+
+
+@pytest.mark.release
+def test_copy_of_the_first_example_works_with_this_image(lab, tmp_path):
+    example = example_of(install(FIRST_WITH_EXAMPLE, tmp_path))
     site = Site(lab, example=example)
     site.copy_example(example)
     site.run('echo "GOSSIP_KEY=$(serf keygen)" >.env; docker compose up -d --scale web=2')
@@ -249,9 +344,10 @@ def test_copy_of_the_released_example_works_with_this_image(lab, release):
     site.until_served(2)
 
 
-def test_released_balancer_is_replaced_once_that_is_safe(lab, release):
-    host = lab.add("lb", {"rosterd-balancer": "released-balancer", "present": "rosterd-balancer"})
-    balancer = Balancer(host).set_up(release.tree / EXAMPLE.relative_to(HOME))
+@pytest.mark.release
+def test_first_example_is_replaced_once_that_is_safe(lab, tmp_path):
+    balancer = released_balancer(lab, install(FIRST_WITH_EXAMPLE, tmp_path))
+    host = balancer.host
     for name in ("web1", "web2"):
         WebMachine(lab, name, balancer.key, [host])
     balancer.until_states(web1="UP", web2="UP")
@@ -263,7 +359,7 @@ def test_released_balancer_is_replaced_once_that_is_safe(lab, release):
         balancer.run("docker compose exec balancer rosterd keys rotate --keyring /run/node/keyring")
         balancer.run(f"docker tag present rosterd-balancer; cp {EXAMPLE}/replace .")
         balancer.assert_refused("stable addresses")
-        shutil.copy(EXAMPLE / "host-network.yaml", balancer.path)
+        balancer.set_variable("ROSTERD_POLICY__STABLE_ADDRESSES", "true")
         balancer.assert_refused("gossip key")
         (key,) = json.loads(balancer.run("docker compose exec balancer cat /run/node/keyring"))
         balancer.edit(".env", "GOSSIP_KEY=.*", f"GOSSIP_KEY={key}")
@@ -278,27 +374,23 @@ def test_released_balancer_is_replaced_once_that_is_safe(lab, release):
     balancer.until_one_container()
 
 
-IS_PAUSED = f"docker exec {BALANCER} test -S /var/lib/rosterd/handover.sock"
-IS_TRIED = '[ "$(docker ps --quiet --filter label=com.docker.compose.oneoff=False | wc -l)" = 2 ]'
-
-
 @pytest.mark.release
 def test_failed_or_interrupted_replacement_leaves_one_balancer(lab):
     balancer = Balancer(lab.add("lb", ["rosterd-balancer"])).set_up()
     WebMachine(lab, "web1", balancer.key, [balancer.host])
     balancer.until_states(web1="UP")
-    original = balancer.containers()
     with lab.stranger.traffic(balancer.host.address, methods=READS_AND_WRITES) as responses:
         balancer.edit("host-network.yaml", "      NODE_ADDRESS", "      SERF_TAGS: no tag\n      NODE_ADDRESS")
         balancer.assert_refused("serf cannot run")
         balancer.edit("host-network.yaml", ".*SERF_TAGS.*\n", "")
 
         balancer.build_new_image()
-        assert balancer.signal_replace("INT", IS_TRIED) == 1
-        assert balancer.containers() == original
+        interrupt_the_script(balancer)
         balancer.run("docker compose exec balancer rosterd status")
 
         balancer.signal_replace("KILL", IS_PAUSED)
+        balancer.run("docker container prune --force")
+        assert "./replace" in balancer.attempt("docker compose exec balancer rosterd status").stderr
         balancer.run("./replace")
         assert balancer.runs_present_image()
         balancer.until_one_container()
@@ -318,3 +410,7 @@ def test_failed_or_interrupted_replacement_leaves_one_balancer(lab):
     balancer.run("./replace; docker compose up -d")
     assert balancer.containers() == replaced
     balancer.until_states(web1="UP")
+
+    balancer.set_variable("ROSTERD_POLICY__NETWORKS", "192.0.2.0/24")
+    balancer.run("./replace --allow-empty")
+    balancer.until_states()

@@ -47,6 +47,18 @@ class WebMachine:
 
 
 @contextmanager
+def download(client, address, machine):
+    """Keep a response of the only serving machine running meanwhile, and fail if it is cut."""
+    with closing(HTTPConnection(address, timeout=30)) as connection, client.thread() as thread:
+        thread.submit(connection.request, "GET", "/slow").result()
+        response = connection.getresponse()
+        yield
+        client.get(machine.host.address, "app/release", APP_PORT)
+        assert response.status == 200
+        response.read()
+
+
+@contextmanager
 def websocket(client, address):
     """Send pings over one WebSocket meanwhile. The list gets True for each echo, and False if it is cut."""
     echoes, stop = [], threading.Event()
