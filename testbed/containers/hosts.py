@@ -51,15 +51,9 @@ _ENGINE = """
 dockerd {store} --data-root {folder}/data -H unix:///var/run/docker.sock -H unix://{folder}/socket \
     </dev/null >>{folder}/log 2>&1 &
 """
-# The layers of images are those that the folder `layerdb/sha256` names. A container's own layer is copied.
 _COPY = r"""
 cd "$1"
-cp --archive bin etc home rosterctl "$2"
-mkdir "$2/data/overlay2"
-for record in data/image/overlay2/layerdb/sha256/*; do
-    cp --archive --link "data/overlay2/$(cat "$record/cache-id")" "$2/data/overlay2"
-done
-cp --archive --no-clobber data "$2"
+cp --archive bin data etc home rosterctl "$2"
 sed --in-place "s|$1/|$2/|g" "$2"/data/containers/*/config.v2.json
 """
 
@@ -173,7 +167,7 @@ class Host:
         self.address = self._network.new_address()
 
     def copy_disk(self, original: Host) -> None:
-        """Take the files and the host name of a host that is off. Images are shared, since no engine changes them."""
+        """Take the files and the host name of a host that is off. Linked images stay links."""
         assert not original.is_on
         self.host_name, self._store = original.host_name, original._store
         self._path = original._path.replace(str(original.folder), str(self.folder))

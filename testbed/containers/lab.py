@@ -125,8 +125,15 @@ class Lab:
 
 
 @contextmanager
-def open_lab() -> Iterator[Lab]:
-    """Make a network without hosts. All is removed at the end."""
+def open_lab(*, in_memory: bool = False) -> Iterator[Lab]:
+    """Make a network without hosts. All is removed at the end.
+
+    `in_memory` keeps the hosts' files off the disk, which an engine flushes many times for each container. A test
+    loses nothing by that: the kernel keeps what a killed host has written in either case. A benchmark needs the disk.
+    """
     with ExitStack() as cleanup:
         folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory()))  # short enough for the paths of sockets
+        if in_memory:
+            run("mount", "-t", "tmpfs", "-o", "mode=0700", "lab", str(folder))
+            cleanup.callback(run, "umount", "--lazy", str(folder))
         yield Lab(folder, cleanup.enter_context(SharedNetwork()), cleanup)

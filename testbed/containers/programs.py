@@ -56,16 +56,16 @@ def compose_of_debian_13() -> Path:
 
 
 @contextmanager
-def one_worker_at_a_time() -> Iterator[None]:
-    """Keep pytest's workers from downloading or building the same thing at once."""
-    with Path(__file__).open("rb") as lock:
+def one_worker_at_a_time(subject: str = "programs") -> Iterator[None]:
+    """Keep pytest's workers from downloading or building the same thing at once. Other subjects do not wait."""
+    FOLDER.mkdir(exist_ok=True)
+    with (FOLDER / f".{subject}.lock").open("wb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield
 
 
 def _from_debian(name: str, package: str, suite: str, files: Sequence[str]) -> Path:
     final = FOLDER / name
-    FOLDER.mkdir(exist_ok=True)
     with one_worker_at_a_time(), tempfile.TemporaryDirectory(prefix=f".{name}-", dir=FOLDER) as folder:
         if final.exists():
             return final

@@ -35,11 +35,16 @@ MAX_TRAFFIC_S = 900
 REQUEST_TIMEOUT_S = 40.0
 
 
+@cache
+def _engine() -> Engine:
+    return Engine.find("rosterd")
+
+
 def build(tag: str, *arguments: str, dockerfile: str = "") -> str:
     """Build an image, and return its tag."""
     command = ["docker", "build", "--quiet", "--force-rm", "--tag", tag, *arguments]
-    environ = Engine.find("rosterd").environ
-    with one_worker_at_a_time():
+    environ = _engine().environ
+    with one_worker_at_a_time(tag):
         done = subprocess.run(command, input=dockerfile, env=environ, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return tag

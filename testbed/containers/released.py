@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import shutil
+from functools import cache
 
 from compose.containers.images import WHEELS
+from testbed.containers.hosts import run
 from testbed.containers.programs import one_worker_at_a_time
 from testbed.releases import Release
 
@@ -15,12 +17,18 @@ images.make_images(images.Engine.find("rosterd-images"), print, list(images.IMAG
 """
 
 
+@cache
 def images_of(release: Release) -> dict[str, str]:
-    """Build with the release's own Dockerfile, for `Lab.add`. Today's images have filled the cache with most steps."""
-    with one_worker_at_a_time():
+    """Build with the release's own Dockerfile, for `Lab.add`. Today's images have filled the cache with most steps.
+
+    Each name maps to an id, since another worker may give the machine's names to another release.
+    """
+    names = ("released-balancer", "released-registrar")
+    with one_worker_at_a_time("released"):
         shutil.copytree(WHEELS, release.tree / "compose" / "wheels", dirs_exist_ok=True)
         release.python("-c", BUILD)
-    return {name: name for name in ("released-balancer", "released-registrar")}
+        ids = run("docker", "image", "inspect", "--format={{.Id}}", *names).split()
+    return dict(zip(names, ids, strict=True))
 
 
 def rosterctl_of(release: Release) -> str:

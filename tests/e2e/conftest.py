@@ -1,4 +1,4 @@
-"""An engine, the images, a lab for each file, and the demo's cluster for each test.
+"""An engine, the images, a lab for each file, and the demo's cluster for a test or a file.
 
 If no engine answers, one is started (which needs root and `dockerd`) and ended after the tests. The images are built
 once. On a machine without an engine and without these programs, the tests are skipped; CI has them.
@@ -6,47 +6,38 @@ once. On a machine without an engine and without these programs, the tests are s
 
 from __future__ import annotations
 
-import asyncio
 import os
 import shutil
 import subprocess
 import tempfile
 import time
-from collections.abc import AsyncIterator, Generator, Iterator
+from collections import Counter
+from collections.abc import Generator, Iterator
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 from uuid import uuid4
 
 import pytest
-import pytest_asyncio
 from xdist.scheduler import LoadFileScheduling
 
-from compose.containers.engine import Engine, answers
-from compose.containers.images import make_images
+from compose.containers.engine import answers
 from demo.containers import ContainerCluster
 from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab, open_lab
-from testbed.containers.programs import compose_of_debian_13, one_worker_at_a_time
+from testbed.containers.programs import compose_of_debian_13
+from testbed.containers.tree_images import make_images_if_outdated
 from tests.e2e.readme import add_host, remove_apps
+from tests.times import time_of
 
-# CI builds the images at idle priority beside another suite, where the engine gets little processor time.
+# CI builds the images beside another suite, where the engine gets little processor time.
 ENGINE_START_S = 300.0
 ENGINE_STOP_S = 300.0
 
 WITHOUT_LAB = "the files without a lab"
-LONGEST_FIRST = (
-    WITHOUT_LAB,
-    "test_rosterctl.py",
-    "test_deploy.py",
-    "test_upgrade.py",
-    "test_moving_data.py",
-    "test_running.py",
-    "test_hosts.py",
-    "test_twins.py",
-)
-"""The batches that take several minutes. The short ones follow, so that the workers end together."""
 
 
+@cache
 def batch_of(file: Path) -> str:
     """Return the name of what one worker gets with this file. Files without a lab share the machine's ports."""
     has_lab = "needs_lab" in file.read_text(encoding="utf-8")
@@ -62,9 +53,11 @@ class LabsAndTheRest(LoadFileScheduling):
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Take the longest batches first. The others keep their order, which begins with the mark `minutes`."""
-    ranks = {batch: rank for rank, batch in enumerate(LONGEST_FIRST)}
-    items.sort(key=lambda item: ranks.get(batch_of(item.path), len(ranks)))
+    """Take the longest batches first, so that the workers end together."""
+    seconds: Counter[str] = Counter()
+    for file in {item.path for item in items}:
+        seconds[batch_of(file)] += time_of(file).total_s
+    items.sort(key=lambda item: -seconds[batch_of(item.path)])
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -111,14 +104,13 @@ def engine() -> None:
 @pytest.fixture(scope="session")
 def images(engine: None) -> None:  # noqa: ARG001  images are made on an engine
     """The images of the present tree."""
-    with one_worker_at_a_time():
-        make_images(Engine.find("rosterd-images"), print)
+    make_images_if_outdated()
 
 
 @pytest.fixture(scope="module")
 def shared_lab(images: None) -> Iterator[Lab]:  # noqa: ARG001  its hosts get them
     """The file's lab, for fixtures whose hosts serve several tests."""
-    with open_lab() as opened:
+    with open_lab(in_memory=True) as opened:
         yield opened
 
 
@@ -152,11 +144,24 @@ def other_compose(request: pytest.FixtureRequest) -> tuple[str, ...]:
     return (str(compose_of_debian_13()),)
 
 
-@pytest_asyncio.fixture
-async def cluster(images: None, tmp_path: Path) -> AsyncIterator[ContainerCluster]:  # noqa: ARG001  containers are made of images
-    """A cluster without containers; all containers and volumes that a test adds are removed at the end."""
-    made = ContainerCluster.create(tmp_path, f"rosterd-test-{uuid4().hex[:8]}")
+@contextmanager
+def empty_cluster(folder: Path) -> Iterator[ContainerCluster]:
+    made = ContainerCluster.create(folder, f"rosterd-test-{uuid4().hex[:8]}")
     try:
         yield made
     finally:
-        await asyncio.to_thread(made.remove_all)
+        made.remove_all()
+
+
+@pytest.fixture
+def cluster(images: None, tmp_path: Path) -> Iterator[ContainerCluster]:  # noqa: ARG001  containers are made of images
+    """A cluster without containers; all containers and volumes that a test adds are removed at the end."""
+    with empty_cluster(tmp_path) as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(images: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ContainerCluster]:  # noqa: ARG001
+    """The file's cluster. It has no containers at first, and after a failed test."""
+    with empty_cluster(tmp_path_factory.mktemp("cluster")) as made:
+        yield made

@@ -7,6 +7,7 @@ import shlex
 import shutil
 import subprocess
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 
 import psutil
@@ -19,6 +20,7 @@ PROJECTS = Path(__file__).with_name("projects")
 WITHIN_S = 400
 
 
+@cache
 def stand_in(target: str) -> str:
     """Build an image of projects/Dockerfile, and return its name."""
     return build(f"rosterd-test-{target}", "--target", target, str(PROJECTS))

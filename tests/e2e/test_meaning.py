@@ -51,7 +51,7 @@ OF_OLDEST = {"a long-form bind mount without bind": r"most Mounts /long (Mode|Re
 
 @pytest.fixture(scope="module")
 def machine(engine):  # noqa: ARG001  it builds the image
-    with open_lab() as lab:
+    with open_lab(in_memory=True) as lab:
         yield lab.add("web", {IMAGE: build("rosterd-test-volume", "-", dockerfile=DOCKERFILE)}, newest=True)
 
 
