@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import shlex
-from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -20,19 +19,17 @@ from demo.traffic.haproxy_view import HAProxyUnreadableError, ask
 from demo.traffic.load import Failure
 from demo.waiting import ask_until
 from testbed.markdown import Page
-from tests.e2e.visits import load_of, servers, status, traffic, until_served, worker_pid
+from tests.e2e.clusters import BALANCER_FIRST, WEB_FIRST, start_in_order
+from tests.e2e.visits import ENGINE_POLL_S, load_of, servers, status, traffic, until_served, worker_pid
 
 FOLLOWED_WITHIN_S = 30.0
-RATE_FOR_ONE = 40.0
-"""What one web container can serve on a busy machine. The load does not wait for responses, so any more piles up."""
 
 
 async def test_cluster_is_scaled_up_and_down_without_a_reload(cluster: ContainerCluster) -> None:
     """Each server gets requests, and no request fails while there is a server."""
-    await cluster.up("ha", "logs", "webapp", webapps=4)
-    await until_served(cluster, 4)
+    await start_in_order(cluster, BALANCER_FIRST, webapps=4)
     pid = await worker_pid(cluster.ports)
-    async with traffic(cluster, RATE_FOR_ONE):
+    async with traffic(cluster):
         for number in (8, 2):
             await cluster.scale(number)
             await until_served(cluster, number)
@@ -42,7 +39,7 @@ async def test_cluster_is_scaled_up_and_down_without_a_reload(cluster: Container
     await until_served(cluster, 3)
     assert await worker_pid(cluster.ports) == pid
     assert (await status(cluster.ports))["reloads"] == 0
-    await ask_until(partial(are_healthy, cluster), FOLLOWED_WITHIN_S, "every container to be healthy")
+    await ask_until(partial(are_healthy, cluster), FOLLOWED_WITHIN_S, "every container to be healthy", ENGINE_POLL_S)
     await cluster.down()
     assert await leftovers(cluster) == []
 
@@ -64,7 +61,7 @@ async def test_no_request_fails_when_web_containers_are_stopped_killed_or_restar
     """The only exception is an answer that a killed server has sent in part, which HAProxy cannot request again."""
     await cluster.up("ha", "webapp", webapps=4)
     stopped, killed, restarted, paused = await until_served(cluster, 4)
-    async with load_of(cluster, RATE_FOR_ONE) as load:
+    async with load_of(cluster) as load:
         await cluster.stop(stopped)
         assert (await cluster.described(stopped))["State"]["ExitCode"] == 0
         await until_served(cluster, 3)
@@ -101,8 +98,8 @@ async def pause_for_long(cluster: ContainerCluster, paused: Container) -> None:
     async def is_reloaded() -> bool:
         return bool((await status(cluster.ports)).get("reloads"))
 
-    await ask_until(is_reloaded, FOLLOWED_WITHIN_S, "the shorter timeout to be applied")
-    async with load_of(cluster, RATE_FOR_ONE) as load:
+    await ask_until(is_reloaded, FOLLOWED_WITHIN_S, "the shorter timeout to be applied", every_s=0.2)
+    async with load_of(cluster) as load:
         begin = asyncio.get_running_loop().time()
         await cluster.pause(paused)
 
@@ -119,86 +116,47 @@ async def pause_for_long(cluster: ContainerCluster, paused: Container) -> None:
     assert [sample for sample in lost if not begin - 0.5 < sample.sent < out] == []
 
 
-ORDERS = (("ha", "logs", "webapp"), ("webapp", "ha", "logs"), ("logs", "webapp", "ha"))
-"""Each service is the first, the second and the last one once."""
-
-
-@pytest.mark.parametrize("order", ORDERS, ids=" ".join)
-async def test_services_become_one_cluster_in_any_order_of_starts(
-    cluster: ContainerCluster, order: tuple[str, ...]
-) -> None:
-    for service in order:
-        await cluster.up(service, webapps=3)
-    await until_served(cluster, 3)
-    await one_cluster(cluster, 5)
-
-
-async def one_cluster(cluster: ContainerCluster, number: int) -> None:
-    """Wait until every container's agent has all containers as alive members."""
-
-    async def seen_by_all() -> bool:
-        counts = [len(await alive(cluster, container)) for container in await cluster.containers()]
-        return counts == [number] * number
-
-    await ask_until(seen_by_all, FOLLOWED_WITHIN_S, f"one cluster of {number}")
-
-
-async def alive(cluster: ContainerCluster, container: Container) -> Sequence[str]:
-    """Return the alive members in the table of a container's agent; none if it does not answer."""
+async def test_program_that_cannot_run_ends_its_container(cluster: ContainerCluster) -> None:
+    """Supervisord stops its retries, the container ends, and the engine restarts it."""
+    image = "rosterd-webapp:dev"
+    made = await cluster.engine.run(
+        cluster.engine.docker(
+            "run", "--detach", "--restart=always", "--read-only", "--cap-drop=ALL",
+            "--tmpfs=/run/node:uid=900,gid=900", "--tmpfs=/var/lib/cluster:uid=900,gid=900",
+            "--tmpfs=/var/spool/node:uid=900,gid=900",
+            "--env=NODE_START_RETRIES=1", "--env=SERVICE_PORT=none", "--env=SERF_JOIN=", image,
+        )
+    )  # fmt: skip
+    container = made.strip()
     try:
-        reply = json.loads(await cluster.serf(container, "members", "-status=alive", "-format=json"))
-    except EngineError:
-        return []
-    return [member["name"] for member in reply["members"]]
+
+        async def restarted() -> bool:
+            described = json.loads(await cluster.engine.run(cluster.engine.docker("inspect", container)))[0]
+            return bool(described["RestartCount"] > 0)
+
+        await ask_until(restarted, FOLLOWED_WITHIN_S, "the engine to restart the container", ENGINE_POLL_S)
+        output = await cluster.engine.run([*cluster.engine.docker("logs", container)])
+        assert "SERVICE_PORT: 'none' is not a port" in output
+    finally:
+        await cluster.engine.run(cluster.engine.docker("rm", "--force", container))
 
 
-async def test_two_balancers_serve_the_same_and_one_is_enough(cluster: ContainerCluster) -> None:
-    """The digests in their statuses are equal, also after one balancer was killed and started again."""
-    await cluster.up("ha", "ha2", "webapp", webapps=2)
-    await until_served(cluster, 2)
-    await until_served(cluster, 2, cluster.second_ports)
-
-    async def agree() -> bool:
-        one, other = await status(cluster.ports), await status(cluster.second_ports)
-        digests = [found.get("haproxy", {}).get("servers_digest") for found in (one, other)]
-        return digests[0] == digests[1] and digests[0] is not None
-
-    await ask_until(agree, FOLLOWED_WITHIN_S, "equal digests")
-    async with traffic(cluster):
-        await cluster.kill(await cluster.only("ha2"))
-        await cluster.scale(3)
-        await until_served(cluster, 3)
-    await cluster.start(await cluster.only("ha2"))
-    await until_served(cluster, 3, cluster.second_ports)
-    await ask_until(agree, FOLLOWED_WITHIN_S, "equal digests again")
+@pytest.fixture
+async def started(shared_cluster: ContainerCluster) -> ContainerCluster:
+    """The cluster of the tests below: a balancer, the collector, and at least two web containers."""
+    if not await shared_cluster.containers():
+        await start_in_order(shared_cluster, WEB_FIRST, webapps=2)
+    return shared_cluster
 
 
-async def test_gossip_key_is_replaced_without_a_failed_request(cluster: ContainerCluster) -> None:
-    """The test runs the commands of the page. A container that starts later has the new key."""
-    await cluster.up("ha", "webapp", webapps=2)
-    await until_served(cluster, 2)
-    shared = await cluster.run_in(await cluster.only("ha"), "cat", "/var/lib/cluster/encrypt_key")
-    compose = shlex.join(cluster.engine.compose())
-    page = Page(HOME / "docs" / "setups" / "images.md")
-    commands = next(block.text for block in page.blocks if " keys rotate " in block.text)
-    async with traffic(cluster):
-        for command in commands.replace("docker compose -f compose/compose.yaml", compose).splitlines():
-            await cluster.engine.run(["sh", "-c", command.replace(" exec ha ", " exec -T ha ")])  # there is no terminal
-        await cluster.scale(3)
-        await until_served(cluster, 3)
-    assert await cluster.run_in(await cluster.only("ha"), "cat", "/var/lib/cluster/encrypt_key") != shared
-
-
-async def test_containers_have_minimal_privileges(cluster: ContainerCluster) -> None:
+async def test_containers_have_minimal_privileges(started: ContainerCluster) -> None:
     """They have no root user, no capability, a read-only root, no visible key, and no shared writable volume.
 
     The ports for operators are published only on the loopback address.
     """
-    await cluster.up("ha", "logs", "webapp", webapps=2)
-    await until_served(cluster, 2)
     shared: set[str] = set()
-    for container in await cluster.containers():
-        described = await cluster.described(container)
+    for container in await started.containers():
+        described = await started.described(container)
         assert described["Config"]["User"] == "rosterd"
         assert described["HostConfig"]["ReadonlyRootfs"] is True
         assert described["HostConfig"]["CapDrop"] == ["ALL"]
@@ -210,20 +168,20 @@ async def test_containers_have_minimal_privileges(cluster: ContainerCluster) -> 
         shared |= writable
         for attack in (("touch", "/var/lib/cluster/key"), ("rm", "--force", "/var/lib/cluster/encrypt_key")):
             with pytest.raises(EngineError, match="Read-only file system"):
-                await cluster.run_in(container, *attack)
-        status_lines = (await cluster.run_in(container, "cat", "/proc/1/status")).splitlines()
+                await started.run_in(container, *attack)
+        status_lines = (await started.run_in(container, "cat", "/proc/1/status")).splitlines()
         assert "CapEff:\t0000000000000000" in status_lines
         for path in ("/var/lib/cluster/encrypt_key", "/run/node/rpc_auth"):
-            key = (await cluster.run_in(container, "cat", path)).strip()
+            key = (await started.run_in(container, "cat", path)).strip()
             assert len(key) == 44
             assert key not in json.dumps(described)
-            assert key not in await cluster.output_of(container)
-            arguments = await cluster.run_in(container, "sh", "-c", "cat /proc/[0-9]*/cmdline | tr '\\0' ' '")
+            assert key not in await started.output_of(container)
+            arguments = await started.run_in(container, "sh", "-c", "cat /proc/[0-9]*/cmdline | tr '\\0' ' '")
             assert key not in arguments
-    await assert_web_page_cannot_send_commands(cluster.ports)
-    published = (await cluster.described(await cluster.only("ha")))["NetworkSettings"]["Ports"]
+    await assert_web_page_cannot_send_commands(started.ports)
+    published = (await started.described(await started.only("ha")))["NetworkSettings"]["Ports"]
     assert {binding["HostIp"] for port in ("9999/tcp", "9780/tcp") for binding in published[port]} == {HOST}
-    await assert_admin_port_answers_only_to_its_own_names(cluster)
+    await assert_admin_port_answers_only_to_its_own_names(started)
 
 
 async def assert_web_page_cannot_send_commands(ports: Ports) -> None:
@@ -245,22 +203,36 @@ async def assert_admin_port_answers_only_to_its_own_names(cluster: ContainerClus
         assert (await cluster.run_in(ha, "python3", "-S", "-c", ask_as, name)).strip() == answer
 
 
-async def test_killed_programs_are_restarted_without_zombies_or_failed_requests(cluster: ContainerCluster) -> None:
+async def test_gossip_key_is_replaced_without_a_failed_request(started: ContainerCluster) -> None:
+    """The test runs the commands of the page. A container that starts later has the new key."""
+    webapps = len(await started.running("webapp"))
+    shared = await started.run_in(await started.only("ha"), "cat", "/var/lib/cluster/encrypt_key")
+    compose = shlex.join(started.engine.compose())
+    page = Page(HOME / "docs" / "setups" / "images.md")
+    commands = next(block.text for block in page.blocks if " keys rotate " in block.text)
+    async with traffic(started):
+        for command in commands.replace("docker compose -f compose/compose.yaml", compose).splitlines():
+            await started.engine.run(["sh", "-c", command.replace(" exec ha ", " exec -T ha ")])  # there is no terminal
+        await started.scale(webapps + 1)
+        await until_served(started, webapps + 1)
+    assert await started.run_in(await started.only("ha"), "cat", "/var/lib/cluster/encrypt_key") != shared
+
+
+async def test_killed_programs_are_restarted_without_zombies_or_failed_requests(started: ContainerCluster) -> None:
     """Each program of a balancer is killed, except the first process and HAProxy."""
-    await cluster.up("ha", "webapp", webapps=2)
-    await until_served(cluster, 2)
-    ha = await cluster.only("ha")
-    async with traffic(cluster):
+    webapps = len(await started.running("webapp"))
+    ha = await started.only("ha")
+    async with traffic(started):
         for program in ("rosterd", "serf", "rsyslog", "admin-port"):
-            before = await pid_of(cluster, ha, program)
-            await cluster.run_in(ha, "sh", "-c", f"kill -9 {before}")
+            before = await pid_of(started, ha, program)
+            await started.run_in(ha, "sh", "-c", f"kill -9 {before}")
 
             async def is_back(program: str = program, before: int = before) -> bool:
-                return await pid_of(cluster, ha, program) not in (0, before)
+                return await pid_of(started, ha, program) not in (0, before)
 
-            await ask_until(is_back, FOLLOWED_WITHIN_S, f"the restart of {program}")
-    await until_served(cluster, 2)
-    states = await cluster.run_in(ha, "sh", "-c", "cat /proc/[0-9]*/stat")
+            await ask_until(is_back, FOLLOWED_WITHIN_S, f"the restart of {program}", ENGINE_POLL_S)
+    await until_served(started, webapps)
+    states = await started.run_in(ha, "sh", "-c", "cat /proc/[0-9]*/stat")
     assert not [line for line in states.splitlines() if line.rpartition(") ")[2].startswith("Z")]
 
 
@@ -273,26 +245,22 @@ async def pid_of(cluster: ContainerCluster, container: Container, program: str) 
         return 0
 
 
-async def test_program_that_cannot_run_ends_its_container(cluster: ContainerCluster) -> None:
-    """Supervisord stops its retries, the container ends, and the engine restarts it."""
-    image = "rosterd-webapp:dev"
-    made = await cluster.engine.run(
-        cluster.engine.docker(
-            "run", "--detach", "--restart=always", "--read-only", "--cap-drop=ALL",
-            "--tmpfs=/run/node:uid=900,gid=900", "--tmpfs=/var/lib/cluster:uid=900,gid=900",
-            "--tmpfs=/var/spool/node:uid=900,gid=900",
-            "--env=NODE_START_RETRIES=1", "--env=SERVICE_PORT=none", "--env=SERF_JOIN=", image,
-        )
-    )  # fmt: skip
-    container = made.strip()
-    try:
+async def test_two_balancers_serve_the_same_and_one_is_enough(started: ContainerCluster) -> None:
+    """The digests in their statuses are equal, also after one balancer was killed and started again."""
+    webapps = len(await started.running("webapp"))
+    await started.up("ha2")
+    await until_served(started, webapps, started.second_ports)
 
-        async def restarted() -> bool:
-            described = json.loads(await cluster.engine.run(cluster.engine.docker("inspect", container)))[0]
-            return bool(described["RestartCount"] > 0)
+    async def agree() -> bool:
+        one, other = await status(started.ports), await status(started.second_ports)
+        digests = [found.get("haproxy", {}).get("servers_digest") for found in (one, other)]
+        return digests[0] == digests[1] and digests[0] is not None
 
-        await ask_until(restarted, FOLLOWED_WITHIN_S, "the engine to restart the container")
-        output = await cluster.engine.run([*cluster.engine.docker("logs", container)])
-        assert "SERVICE_PORT: 'none' is not a port" in output
-    finally:
-        await cluster.engine.run(cluster.engine.docker("rm", "--force", container))
+    await ask_until(agree, FOLLOWED_WITHIN_S, "equal digests", every_s=0.2)
+    async with traffic(started):
+        await started.kill(await started.only("ha2"))
+        await started.scale(webapps + 1)
+        await until_served(started, webapps + 1)
+    await started.start(await started.only("ha2"))
+    await until_served(started, webapps + 1, started.second_ports)
+    await ask_until(agree, FOLLOWED_WITHIN_S, "equal digests again", every_s=0.2)

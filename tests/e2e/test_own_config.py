@@ -33,7 +33,7 @@ def assert_signals_reload(lab, site):
     with lab.stranger.traffic(site.host.address) as responses:
         for count, name in enumerate(("HUP", "USR2"), reloads() + 1):
             site.run(f"docker kill -s {name} {BALANCER}")
-            until(lambda count=count: reloads() == count, f"the reload after {name}")
+            until(lambda count=count: reloads() == count, f"the reload after {name}", every_s=0.3)
     assert failed(responses) == []
     assert site.run(f"docker exec {BALANCER} supervisorctl pid all") == programs
 
@@ -67,14 +67,16 @@ def test_quick_start_serves_follows_edits_and_finds_its_nodes_after_restarts(lab
     node = site.run_in_clone(documented_with("README.md", "examples/own-config")).strip()
     assert node in site.run("docker ps --quiet").split()
     site.until_served()
-    until(lambda: "STARTING" not in site.run(f"docker exec {BALANCER} supervisorctl status"), "all programs")
+    until(
+        lambda: "STARTING" not in site.run(f"docker exec {BALANCER} supervisorctl status"), "all programs", every_s=0.5
+    )
     assert site.run(LOOK_INSIDE).count("role=web") == 3
 
     for change, nodes in (("-set state=drain", 2), ("-delete state", 3)):
         site.run(f"docker compose exec --index 1 web serf tags {change}")
         site.until_served(nodes)
     site.edit(TEMPLATE, "    default_backend", r"    http-request deny if { path /private }\n\g<0>")
-    until(lambda: lab.stranger.get(site.host.address, "shop/private").status == 403, "the edit")
+    until(lambda: lab.stranger.get(site.host.address, "shop/private").status == 403, "the edit", every_s=0.2)
 
     assert_signals_reload(lab, site)
     site.run(f"docker exec {BALANCER} test -f /etc/haproxy/errors/503.http")

@@ -219,7 +219,7 @@ def test_app_that_runs_once_keeps_its_data_and_every_request(team):
         notes.write("VERSION", "3")
         with notes.at("deploy", "app: waiting up to") as process:
             process.send_signal(signal.SIGKILL)
-        until(lambda: containers(web1, "notes") == ["notes"], "the old version's return")
+        until(lambda: containers(web1, "notes") == ["notes"], "the old version's return", every_s=0.3)
         notes.run("deploy --watch 0")
 
     assert not failed(responses)

@@ -18,6 +18,11 @@ from tests.support.answering import answering
 
 UP_WITHIN_S = 60.0
 RATE = 200.0
+NUMBERED = "/?n={number}"
+BALANCER_SHARES = 8 * 1024
+"""As much as eight web containers. On a busy machine, HAProxy would get the CPU time of one for the requests of all."""
+ENGINE_POLL_S = 0.5
+"""For a condition that starts `docker`, which takes the CPU from the containers that the test waits for."""
 
 
 async def status(ports: Ports) -> dict[str, Any]:
@@ -45,12 +50,14 @@ async def until_served(cluster: ContainerCluster, number: int, ports: Ports | No
 
     async def served() -> bool:
         nonlocal found
+        addresses = await answering(HOST, (ports or cluster.ports).http, 4 * number + 8)
+        if len(addresses) != number:
+            return False
         found = await cluster.running("webapp")
-        wanted = {container.address for container in found}
-        return len(found) == number and await answering(HOST, (ports or cluster.ports).http, 4 * number + 8) == wanted
+        return len(found) == number and addresses == {container.address for container in found}
 
     try:
-        await ask_until(served, UP_WITHIN_S, f"{number} web containers to answer")
+        await ask_until(served, UP_WITHIN_S, f"{number} web containers to answer", ENGINE_POLL_S)
     except WaitedInVainError as error:
         error.add_note(f"HAProxy has {await servers(ports or cluster.ports)}")
         error.add_note(await last_lines(cluster))
@@ -69,17 +76,19 @@ async def last_lines(cluster: ContainerCluster) -> str:
 
 
 @asynccontextmanager
-async def traffic(cluster: ContainerCluster, rate: float = RATE) -> AsyncIterator[Load]:
+async def traffic(cluster: ContainerCluster, path: str = NUMBERED) -> AsyncIterator[Load]:
     """Send requests meanwhile, and fail if a request failed."""
-    async with load_of(cluster, rate) as load:
+    async with load_of(cluster, path) as load:
         yield load
     assert failures(load.samples, 0.0, float("inf")) == ()
 
 
 @asynccontextmanager
-async def load_of(cluster: ContainerCluster, rate: float = RATE) -> AsyncIterator[Load]:
+async def load_of(cluster: ContainerCluster, path: str = NUMBERED) -> AsyncIterator[Load]:
     """Send requests meanwhile, each with another path; failed requests are allowed."""
-    plan = LoadPlan(HOST, cluster.ports.http, path="/?n={number}", rate=rate, timeout_s=PATIENT_S, longest_s=200.0)
+    balancer = await cluster.only("ha")
+    await cluster.engine.run(cluster.engine.docker("update", f"--cpu-shares={BALANCER_SHARES}", balancer.id))
+    plan = LoadPlan(HOST, cluster.ports.http, path=path, rate=RATE, timeout_s=PATIENT_S, longest_s=200.0)
     async with load_in_a_task(plan) as load:
         await asyncio.sleep(0.5)
         yield load
