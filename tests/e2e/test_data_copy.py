@@ -16,7 +16,7 @@ from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.transfer.data import copy_data
 from testbed.containers.lab import needs_lab
 
-pytestmark = [needs_lab, pytest.mark.release, pytest.mark.usefixtures("images"), pytest.mark.stored_data]
+pytestmark = [needs_lab, pytest.mark.usefixtures("images"), pytest.mark.stored_data]
 
 
 @pytest.fixture
@@ -54,6 +54,12 @@ def test_copy_is_exact_can_be_repeated_and_overwrites_nothing(tmp_path, copy):
     with pytest.raises(Refused, match="is not overwritten"):
         copy()
     assert (new / "b").read_text() == "b\n"
+
+
+def test_single_file_is_copied_with_its_owner_and_mode(tmp_path, copy):
+    shell(tmp_path, "echo rows >old; chown 70:71 old; chmod 640 old")
+    copy()
+    assert shell(tmp_path, "cat old new; stat -c '%u:%g %a' new; ls -A") == "rows\nrows\n70:71 640\nnew\nold\n"
 
 
 @pytest.mark.parametrize("cut", ["head -c 100000", "gzip -d | head -c 1536 | gzip"])

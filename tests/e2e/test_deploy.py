@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 import shutil
 import socket
 from concurrent.futures import ThreadPoolExecutor
@@ -309,3 +310,44 @@ def test_late_mounts_get_a_live_file_and_the_files_of_an_outer_volume(web: Host)
     assert site.deploy(exit_code=2).count("[covered-files]") == 2
     site.deploy("--copy-data")
     assert site.python(read) == "live upload\n"
+
+
+@pytest.mark.stored_data
+def test_down_deletes_only_the_projects_own_data(web: Host) -> None:
+    """Its volume `files` has become external, and the neighbour's name begins with its own."""
+    site, neighbour, absolute = Uploads(web, "draft"), Uploads(web, "draft-2"), web.home / "absolute"
+    neighbour.define(volumes=["./data:/uploads"])
+    neighbour.deploy()
+    neighbour.store("a", "theirs")
+    volumes = ["files:/uploads", "./data:/data", "/anonymous", f"{absolute}:/absolute"]
+    site.define(volumes=volumes)
+    before = set(web.docker("volume", "ls", "--quiet").split())
+    site.deploy()
+    site.python("for folder in ('uploads', 'data', 'anonymous', 'absolute'): open(f'/{folder}/a', 'w').write('ours')")
+
+    site.define(volume={"external": True, "name": "draft_files"}, volumes=volumes)
+    site.run("rosterctl down --volumes --yes --confirm draft")
+    assert web.run("ls /var/lib/rosterctl/projects") == "draft-2\n"
+    assert set(web.docker("volume", "ls", "--quiet").split()) == before | {"draft_files"}
+    assert web.run("cat $(docker volume inspect --format={{.Mountpoint}} draft_files)/a") == "ours"
+    assert ((absolute / "a").read_text(), neighbour.files()) == ("ours", ["a=theirs"])
+
+
+@pytest.mark.stored_data
+def test_interrupted_load_does_not_see_an_end_of_its_input(web: Host) -> None:
+    """Ctrl-C also ends the writer of the pipe. The reader commits at any end, as `psql -1` does."""
+    site = Uploads(web, "load")
+    site.define(volumes=["files:/uploads"])
+    site.deploy()
+    code = "import sys; line = input(); print(line, flush=True); sys.stdin.read(); open(f'/uploads/{line}', 'w')"
+    reader = shlex.join([*PYTHON, code])
+    for command in ("exec", "run"):
+        pipeline = f"echo $$ >group; (echo cut; sleep 200) | rosterctl {command} app {reader} >{command}.out"
+        output = web.home / "load" / f"{command}.out"
+        output.touch()
+        with ThreadPoolExecutor() as threads:
+            threads.submit(web.attempt, f"cd load; env --default-signal setsid sh -c {shlex.quote(pipeline)}")
+            until(output.read_text, "the load to begin")
+            site.run("kill -INT -$(cat group)")
+        site.run(f"echo whole-{command} | rosterctl {command} app {reader}")
+    assert site.files() == ["whole-exec=", "whole-run="]

@@ -15,9 +15,10 @@ from testbed.polling import until
 from tests.e2e.readme import PYTHON, add_host
 from tests.e2e.uploads import Uploads
 
-pytestmark = [needs_lab, pytest.mark.release]
+pytestmark = needs_lab
 
 
+@pytest.mark.release
 def test_setup_works_once_the_settings_avoid_a_taken_port(lab: Lab) -> None:
     host = add_host(lab, "taken")
     host.run("python3 -m http.server 80 </dev/null >/dev/null 2>&1 &")
@@ -44,7 +45,7 @@ def test_user_outside_the_group_docker_is_told_to_join_it(lab: Lab) -> None:
         assert (refusal.returncode, "usermod -aG docker" in refusal.stderr) == (2, True), refusal.stderr
 
 
-@pytest.mark.parametrize("docker", ["installed", "newest"])
+@pytest.mark.parametrize("docker", [pytest.param("installed", marks=pytest.mark.release), "newest"])
 def test_deploy_without_a_free_network_names_the_remedy(lab: Lab, docker: str) -> None:
     host = add_host(lab, "full", newest=docker == "newest")
     one_network = {"bip": "172.17.0.1/16", "default-address-pools": [{"base": "172.30.0.0/24", "size": 24}]}
@@ -58,6 +59,7 @@ def test_deploy_without_a_free_network_names_the_remedy(lab: Lab, docker: str) -
     site.deploy()
 
 
+@pytest.mark.release
 def test_app_can_write_its_empty_volume_whichever_container_has_mounted_it(web: Host) -> None:
     dockerfile = f"FROM {build_app('no-shell')}:1\nWORKDIR /uploads\nWORKDIR /app\n"
     image = build("rosterd-test-uploads-of-root", "-", dockerfile=dockerfile)

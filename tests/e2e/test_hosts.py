@@ -163,7 +163,7 @@ def test_no_request_reaches_a_container_that_took_over_an_address(lab: Lab) -> N
     assert answers_to(web, web, port), "nothing but that table was in the way"
 
     web.docker("start", "rosterd-agent", "rosterd-registrar")
-    until(lambda: "oifname" in web.run("rosterctl firewall"), "the port of the successor")
+    until(lambda: "oifname" in web.run("rosterctl firewall"), "the port of the successor", every_s=0.5)
     require_no_way_to_the_successor()
 
     web.kill()
@@ -179,7 +179,8 @@ PATH=${PATH#*:} exec docker "$@"
 """Fails the first two reports of a deploy, as a lost ssh connection would."""
 
 
-def test_scripts_set_up_a_host_and_deploy(lab: Lab) -> None:
+@pytest.mark.stored_data
+def test_scripts_set_up_a_host_deploy_purge_and_restore(lab: Lab) -> None:
     (web,) = add_hosts(lab, "web")
     web.run("./rosterd-host init; cd shop; docker compose up -d")
     until_served(lab, web, 1)
@@ -187,6 +188,14 @@ def test_scripts_set_up_a_host_and_deploy(lab: Lab) -> None:
         web.run("cd shop; docker tag other-app my-app; ../rosterd-deploy --watch 1 app")
         until_served(lab, web, 1, version="2")
     assert failed(responses) == []
+
+    account_key = rosterd(web, "acme export-key --create")
+    web.run(documented_with("docs/setups/scripts.md", "./rosterd-host backup"))
+    web.run("docker volume create uploads; ./rosterd-host leave --purge")
+    assert web.docker("volume", "ls", "--quiet") == "uploads\n"
+    web.run(documented_with("docs/setups/scripts.md", "./rosterd-host restore"))
+    until_served(lab, web, 1, version="2")
+    assert rosterd(web, "acme export-key") == account_key
 
 
 @pytest.mark.release

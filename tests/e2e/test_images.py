@@ -16,8 +16,6 @@ from demo.waiting import ask_until
 from testbed.markdown import Page
 from tests.e2e.visits import UP_WITHIN_S, until_served
 
-pytestmark = pytest.mark.release
-
 PAGE = Page(Path(__file__).resolve().parents[2] / "docs" / "setups" / "images.md")
 DOCUMENTED_PROJECT = "compose"
 """The name that compose gives the project of compose/compose.yaml."""
@@ -47,7 +45,7 @@ async def test_another_app_on_the_node_image_is_served(cluster: ContainerCluster
                 return (answer.status, answer.body) == (200, b"my shop")
             return False
 
-        await ask_until(is_served, UP_WITHIN_S, "the balancer to serve the app")
+        await ask_until(is_served, UP_WITHIN_S, "the balancer to serve the app", every_s=0.2)
         authorities = "import ssl; assert ssl.create_default_context().get_ca_certs()"
         await cluster.engine.run(cluster.engine.docker("exec", container, "python3", "-c", authorities))
         await cluster.engine.run(cluster.engine.docker("stop", "--time", "60", container))
@@ -60,6 +58,7 @@ async def test_another_app_on_the_node_image_is_served(cluster: ContainerCluster
         await cluster.engine.run(cluster.engine.docker("rm", "--force", "--volumes", container))
 
 
+@pytest.mark.release
 async def test_other_compose_runs_the_same_file(cluster: ContainerCluster, other_compose: tuple[str, ...]) -> None:
     """The demo's commands. The other tests use `docker compose` where it is installed."""
     cluster.engine = replace(cluster.engine, compose_command=other_compose)

@@ -23,7 +23,7 @@ NOTES_FOLDER = "/var/lib/rosterctl/projects/notes/data/data"
 
 @pytest.fixture(scope="module")
 def team(shared_lab):
-    images = base_images() | {"postgres:15": build("rosterd-test-old-postgres", str(PROJECTS / "old-postgres"))}
+    images = base_images()
     laptop = Laptop(shared_lab, images)
     web1, web2 = laptop.add_host("web1", images), laptop.add_host("web2", images)
     connect_by_wireguard(web1, web2, documented("docs/guide/hosts.md", "ini")[0])
@@ -53,7 +53,7 @@ def apply_diff(checkout, section):
 @contextmanager
 def visitors(team, url):
     """Read and write meanwhile. Each response must be the app's or the maintenance page, and each write must stay."""
-    until(lambda: team.status(url) == 200, "the site")
+    until(lambda: team.status(url) == 200, "the site", every_s=0.3)
     before = team.orders(url)
 
     def await_writes():
@@ -85,6 +85,9 @@ def sql(shop, statement):
 @pytest.mark.release
 def test_postgres_is_upgraded_and_then_moved(team):
     shop = team.shop
+    old_postgres = build("rosterd-test-old-postgres", str(PROJECTS / "old-postgres"))
+    team.laptop.host.load(old_postgres)
+    team.laptop.host.docker("tag", old_postgres, "postgres:15")
     shop.edit("postgres:17", "postgres:15")
     shop.run("deploy")
     sql(shop, "CREATE TABLE items AS SELECT n, md5(n::text) FROM generate_series(1, 100000) n")
@@ -180,6 +183,16 @@ def test_failed_move_of_postgres_is_given_up(team):
         shop.run("ready --service shop.example.org")
     assert (containers(team.web1, "shop", "db"), containers(team.web2, "shop", "db")) == (["shop-db-1"], [])
     team.web2.docker("volume", "rm", "shop_db")
+    shop.run("down --volumes --yes --confirm shop")
+
+
+@pytest.mark.release
+def test_move_of_postgres_that_cannot_start_is_given_up(team):
+    shop = team.shop
+    old_file = documented("docs/guide/deploys.md", "yaml")[0]
+    shop.write("compose.yaml", old_file)
+    shop.run("deploy")
+    move = printed(MOVE, "sh")[0]
 
     with visitors(team, SHOP):
         apply_diff(shop, MOVE)
