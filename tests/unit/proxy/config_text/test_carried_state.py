@@ -9,7 +9,7 @@ from rosterd.proxy.config_text.environment import after_reload, at_start
 from rosterd.proxy.config_text.lines import without_sections
 from rosterd.proxy.config_text.server_definitions import Configuration
 from rosterd.proxy.config_text.state_rows import OpState
-from tests.unit.proxy.config_text.test_state_file import DOWN, answer
+from tests.unit.proxy.config_text.shown_states import DOWN, answer
 
 KEY = "app", "a"
 TEXT = "backend app\n    server a 192.0.2.1:80 check\n"
