@@ -162,6 +162,12 @@ def test_each_option_that_can_lose_its_value_is_named_once(warnings):
     assert "takes `maxqueue`" in slots
 
 
+def test_option_behind_a_lost_value_is_not_said_to_be_missing(warnings):
+    template = FILE.replace("check OPTIONS", "maxconn {{ server.tags.slots }} check")
+    (found,) = warnings(template=template, BACKEND=f"{OLD} weight 100", keys=SLOTS)
+    assert "loses its value" in found
+
+
 def test_lost_value_before_disabled_is_no_error(warnings):
     line = '{{ server.line | replace(" disabled", "") }} maxconn {{ server.tags.slots }} '
     line += '{{ "disabled" if server.state.value == "maint" }}'

@@ -396,8 +396,11 @@ def explanation(report: Report, name: str, what_if: str = "", client: Address | 
 
 
 def _static_stages(report: Report, name: str) -> Iterator[Stage]:
-    """Yield a stage for each service that has a static server of this name."""
-    for service in sorted(service for service, server in report.template_servers if server == name):
+    """Yield a stage for each service or other backend that has a static server of this name."""
+    running, services = report.running.backends if report.running else {}, {each.name for each in report.services}
+    backends = {backend for backend, servers in running.items() if name in servers and backend not in services}
+    backends.update(service for service, server in report.template_servers if server == name)
+    for service in sorted(backends):
         if name in serving_in(report, service):
             yield _passes("service", "a static server, which is up", service=service)
         else:

@@ -105,22 +105,33 @@ async def _of_own_lines(
         joined = await renderer.desired(revision, sample_backends(revision, (_NEWCOMER, *SAMPLES)))
     except TemplateError as error:
         findings.append(Finding(f"cannot be rendered with four servers: {error}"))
-    findings += await _of_tags(renderer, revision, proxies)
+    if lost := await _lost_values_by_tag(renderer, revision, proxies):
+        findings += (finding for of_tag in lost.values() for finding in of_tag)
+        # Without those tags, the samples' lines would seem to lack the options that follow.
+        proxies = await _with_tags(renderer, revision, *lost) or proxies
     in_dns = await asyncio.to_thread(followed_names, {name for each in proxies for name in needed_names(each)})
     for proxy in proxies:
         findings += fatal_names(proxy, in_dns)
     return [*findings, *_of_text(revision, proxies, sampled, joined, version)]
 
 
-async def _of_tags(renderer: Renders, revision: ConfigRevision, without_tags: Sequence[Proxy]) -> list[Finding]:
-    findings: list[Finding] = []
+async def _lost_values_by_tag(
+    renderer: Renders, revision: ConfigRevision, without_tags: Sequence[Proxy]
+) -> dict[str, list[Finding]]:
+    lost = {}
     for tag in sorted({tag for service in revision.services for tag in service.tags}):
-        try:
-            tagged = await renderer.desired(revision, sample_backends(revision, samples_with(tag)))
-        except TemplateError:
-            continue  # the template may rely on the tag's expression, which the samples' value need not match
-        findings += lost_values(tag, proxies_in(tagged.text), without_tags)
-    return findings
+        if findings := list(lost_values(tag, await _with_tags(renderer, revision, tag), without_tags)):
+            lost[tag] = findings
+    return lost
+
+
+async def _with_tags(renderer: Renders, revision: ConfigRevision, *tags: str) -> Sequence[Proxy]:
+    """Return the sections for samples with these tags; none if the template cannot use the samples' value."""
+    try:
+        tagged = await renderer.desired(revision, sample_backends(revision, samples_with(tags)))
+    except TemplateError:
+        return ()
+    return list(proxies_in(tagged.text))
 
 
 def _of_text(

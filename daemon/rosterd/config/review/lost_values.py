@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from itertools import pairwise
 
@@ -17,8 +17,8 @@ _VALUE = "40961"
 """The samples' value of a tag. It is a number, which most filters leave as it is."""
 
 
-def samples_with(tag: str) -> tuple[Server, ...]:
-    return tuple(replace(server, tags={tag: _VALUE}) for server in SAMPLES)
+def samples_with(tags: Collection[str]) -> tuple[Server, ...]:
+    return tuple(replace(server, tags=dict.fromkeys(tags, _VALUE)) for server in SAMPLES)
 
 
 def lost_values(tag: str, with_tag: Iterable[Proxy], without_tag: Iterable[Proxy]) -> Iterator[Finding]:
