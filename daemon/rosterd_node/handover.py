@@ -29,7 +29,10 @@ SERF_WITHIN_S = 40.0
 """Other hosts close their ports to a balancer that has been out of the cluster for a minute."""
 STEADY_S = 1.0
 MAX_EXITS = 3
-"""The daemon's first start fails if HAProxy is slow to take the sockets, since the state directory is still locked."""
+"""A daemon's start fails if HAProxy is very slow to take the sockets, since the state directory is still locked."""
+COMMANDS_WITHIN_S = 3600.0
+NEXT_COMMAND_S = 3.0
+"""The next command of a script begins within this time."""
 ANSWER_WITHIN_S = 5.0
 POLL_S = 0.05
 
@@ -150,7 +153,35 @@ def retire() -> None:
             _continue_in_background()
             select.select([ended], [], [])
     shutil.rmtree(_own_folder(), ignore_errors=True)
+    with contextlib.suppress(OSError, subprocess.TimeoutExpired):
+        _await_commands()
     os.kill(supervisord, signal.SIGTERM)
+
+
+def _await_commands() -> None:
+    """Let the operator's commands end, which `docker compose exec` has started in this container.
+
+    One of them may be the `drain --wait` that has waited for this container's last request.
+    """
+    if not _has_command():
+        return
+    _supervisorctl("stop", "haproxy")  # supervisord would give up on it, and end the container
+    give_up_at = time.monotonic() + COMMANDS_WITHIN_S
+    seen_at = time.monotonic()
+    while time.monotonic() < min(seen_at + NEXT_COMMAND_S, give_up_at):
+        time.sleep(4 * POLL_S)
+        if _has_command():
+            seen_at = time.monotonic()
+
+
+def _has_command() -> bool:
+    """Return whether `rosterd` runs with a parent outside this container."""
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):  # it has ended
+            is_from_outside = b"\nPPid:\t0\n" in (process / "status").read_bytes()
+            if is_from_outside and b"\0-m\0rosterd\0" in (process / "cmdline").read_bytes():
+                return True
+    return False
 
 
 # --- the files of its sockets, which the new HAProxy replaces in each folder that both containers mount ----------

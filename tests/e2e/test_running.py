@@ -314,7 +314,12 @@ def test_last_release_is_replaced_after_a_refusal_and_two_interruptions(lab, tmp
         assert balancer.runs_present_image()
         assert balancer.databases() == {"127.0.0.3:5002"}
         balancer.assert_not_idle("web1", "1 in progress")
-    balancer.run(f"docker exec {BALANCER} rosterd drain --local --force --wait 60 web1")
+        # Compose enters the retired container, whose last request this drain waits for.
+        drain = "docker compose exec -T balancer rosterd drain --local --force --wait 120 web1"
+        balancer.run(f"(set +e; {drain}; echo $? >code; mv code drained) </dev/null >drain.log 2>&1 &")
+        until(lambda: "--wait 120" in balancer.run("docker compose top"), "the drain to begin", every_s=0.5)
+    until((balancer.path / "drained").exists, "the drain to end")
+    assert (balancer.path / "drained").read_text() == "0\n", (balancer.path / "drain.log").read_text()
     balancer.until_one_container()
 
 
