@@ -15,6 +15,7 @@ from uuid import uuid4
 
 import pytest
 
+from rosterd_node.lock.log_keeper import MAX_TOTAL_BYTES
 from testbed.containers.hosts import attempt, run
 from testbed.containers.lab import needs_lab
 from testbed.polling import until
@@ -172,6 +173,20 @@ def test_kept_log_joins_the_frozen_ones(wiki: Wiki) -> None:
         assert index.with_name(f"{now['id']}.log.gz").exists()
     assert added.keys() >= frozen[0].keys()
     assert gzip.decompress(index.with_name(f"{container}.log.gz").read_bytes()).endswith(b"Z last words\n")
+
+
+@pytest.mark.parametrize("wiki", [NINTH], indirect=True)
+def test_only_the_oldest_kept_log_makes_room(wiki: Wiki) -> None:
+    index = wiki.folder / "logs" / "index.json"
+    oldest, *others = json.loads(index.read_bytes())["logs"]
+    index.write_text(json.dumps({"logs": [oldest | {"size": MAX_TOTAL_BYTES}, *others]}))
+    assert index.with_name(f"{oldest['id']}.log.gz").exists()
+    container = wiki.create("old", "echo last words")
+    run("docker", "start", "--attach", container)
+    with locked(wiki) as lock:
+        lock.send(dict.fromkeys(wiki.message("keep_log"), container))
+    stored = {file.name.removesuffix(".log.gz") for file in index.parent.glob("*.log.gz")}
+    assert stored == {container, *(log["id"] for log in others)}
 
 
 @pytest.mark.parametrize(
