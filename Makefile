@@ -205,8 +205,10 @@ dist: ## Build the wheels of rosterd and of its Serf client alone, and rosterd's
 	@compose/setup test
 	@.venv/bin/python -m tools.dist
 
+# Earlier packages move aside: `apt install ./rosterd_*.deb` takes the last file by name, and 0.9.0 comes after 0.10.0.
 deb: ## Build the Debian packages rosterd and rosterd-node into dist/, and check them with lintian
 	@compose/setup deb
+	@set -- dist/rosterd*.deb; [ ! -e "$$1" ] || { mkdir -p dist/earlier && mv --verbose "$$@" dist/earlier; }
 	@.venv/bin/python -m tools.deb
 
 release: ## Build all that a release has into dist/, the same bytes each time; images too where a container engine answers

@@ -183,22 +183,10 @@ def check(packages: Iterable[Path]) -> None:
     _run(["lintian", "--allow-root", "--fail-on", "error,warning", *map(str, packages)], TREE)
 
 
-def set_aside_others(built: Sequence[Path]) -> Iterator[Path]:
-    """Move the packages of other builds into the folder `earlier`, and yield their new paths.
-
-    `apt install ./rosterd_*.deb` takes the last file by name, and 0.9.0 comes after 0.10.0.
-    """
-    directory = built[0].parent
-    for package in sorted(set(directory.glob("rosterd*.deb")).difference(built)):
-        (directory / "earlier").mkdir(exist_ok=True)
-        yield package.replace(directory / "earlier" / package.name)
-
-
 def main() -> None:
     """Build and check both packages."""
     packages = list(build(DIST))
     sys.stdout.writelines(f"wrote {package.relative_to(TREE)}\n" for package in packages)
-    sys.stdout.writelines(f"moved to {package.relative_to(TREE)}\n" for package in set_aside_others(packages))
     check(packages)
 
 
