@@ -183,6 +183,7 @@ def test_replacement_with_other_variables_gives_what_a_fresh_start_gives(tmp_pat
     scene.use_programs("after")
     old.master_socket.unlink()
     balancer.haproxy.start()
+    until(lambda: not (tmp_path / "handover.sock").exists(), "the new worker to take the sockets")
     old.stop()
     balancer.daemon.start()
     balancer.wait_ready()
