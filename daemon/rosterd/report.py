@@ -135,7 +135,7 @@ class Report:
 
     def application_port(self, server: RunningServer) -> int | None:
         """Return the port on which a server's application has to listen. A Docker host forwards another one to it."""
-        entry = self.table.entries.get(server.name)
+        entry = self.table.entry_of(server.name)
         member = entry.subject if entry else None
         if not isinstance(member, Member) or not member.is_listed:
             return server.port

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from rosterd_node.tags import LISTS, REGISTRAR
+from rosterd_node.tags import LISTS, PORT_COUNT, REGISTRAR
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -82,4 +82,6 @@ def implied_tags(tags: Mapping[str, str]) -> dict[str, str]:
         implied[f"service.{service}"] = "yes"
         if (port := tags.get(f"{site}.port", tags.get("port"))) is not None:
             implied[f"port.{service}"] = port
+        if PORT_COUNT in tags and f"{site}.port" not in tags:
+            implied[f"{PORT_COUNT}.{service}"] = tags[PORT_COUNT]
     return implied

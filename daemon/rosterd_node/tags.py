@@ -14,6 +14,10 @@ MAX_BYTES = 512
 FIXED = {"node": "--name", "role": "--role", "port": "--port"}
 """Tags that the agent takes from its settings at each start, and the option of `join` for each."""
 
+PORT_COUNT = "port_count"
+"""The tag with the number of neighbouring ports on which a machine serves, beginning with its `port`."""
+MAX_PORTS = 64
+
 STATES = ("ready", "drain", "maint")
 
 LISTS = ("hosts", "paths")
@@ -45,7 +49,7 @@ VALUE_RULE = "1 to 64 letters, digits, '.', '_', ':', '/' or '-'"
 
 NUMBER = re.compile(r"[0-9]{1,5}")
 
-_NUMBERS = {"port": range(1, 65536), "weight": range(257)}
+_NUMBERS = {"port": range(1, 65536), PORT_COUNT: range(1, MAX_PORTS + 1), "weight": range(257)}
 _SWITCH = dict.fromkeys(("true", "yes", "on", "1"), True) | dict.fromkeys(("false", "no", "off", "0"), False)
 _QUOTED_LENGTH = 80
 _SHORT_MAP, _SHORT_TEXT = 16, 32
@@ -59,7 +63,7 @@ class TagError(ValueError):
 
 
 def canonical(key: str, value: str) -> str | None:
-    """Return a port, weight or state in its usual form, or None if it is not valid. Other tags are as they are.
+    """Return a port, count, weight or state in its usual form, or None if it is not valid. Other tags stay.
 
     `port.SERVICE` is a port too, and so on.
     """
@@ -126,7 +130,8 @@ def fitting(tags: Mapping[str, str], required: Mapping[str, str]) -> dict[str, s
     """
 
     def rank(key: str) -> tuple[bool, bool, bool, int]:
-        return key != "state", key.partition(".")[0] != "port", not key.startswith("state."), len(key + tags[key])
+        is_port = key.partition(".")[0] in ("port", PORT_COUNT)
+        return key != "state", not is_port, not key.startswith("state."), len(key + tags[key])
 
     kept = dict(required)
     for key in sorted(tags, key=rank):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from rosterd.members.table import EMPTY, advance
-from rosterd.model import MemberRecord, Server, Status
+from rosterd.model import MemberRecord, Server, Status, members_of
 from rosterd.policy import Decision, PolicyInput, decide
 from rosterd.policy.inputs import EndpointHistory, ServersByBackend
 from rosterd.settings import PolicySettings, ServiceSettings
@@ -48,7 +48,7 @@ class Balancer:
             (service, name): True
             for service, servers in lines.items()
             for name in servers
-            if name in self.table.entries and self.table.entries[name].status is Status.ALIVE
+            if (entry := self.table.entry_of(name)) and entry.status is Status.ALIVE
         }
         self.history = self.history.after(self._noted, lines, self.limits.max_hold_s, now)
         self._noted = lines
@@ -68,9 +68,9 @@ class Balancer:
 
 
 def served_by(decision: Decision | None) -> frozenset[str]:
-    """Return the names of the servers of all services, as the daemon gives them to the table."""
+    """Return the members with a server in any service, as the daemon gives them to the table."""
     lines = decision.lines.values() if decision else ()
-    return frozenset(name for servers in lines for name in servers)
+    return members_of(name for servers in lines for name in servers)
 
 
 def names(decision: Decision, service: str = "nodes") -> list[str]:

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import takewhile
+from itertools import chain, takewhile, zip_longest
 from string import punctuation
 from urllib.parse import quote, urlsplit
 
@@ -23,7 +23,18 @@ from rosterd.errors import SettingsError
 from rosterd.hold_reasons import REASONS
 from rosterd.members.flap_damping import DampedMembers
 from rosterd.members.hosts import is_meant
-from rosterd.model import Address, AdminState, Entry, Member, Quarantined, RunningServer, Server, Status
+from rosterd.model import (
+    Address,
+    AdminState,
+    Entry,
+    Member,
+    Quarantined,
+    RunningServer,
+    Server,
+    Status,
+    member_of,
+    members_of,
+)
 from rosterd.model.running import CheckFailure
 from rosterd.policy import Decision, decide
 from rosterd.policy.candidates import Ports
@@ -82,7 +93,7 @@ def stages_of(report: Report, entry: Entry) -> Iterator[Stage]:
     text = f"{entry.status.value} for {age_s} s"
     yield _passes("gossip", text) if is_alive else _fails("gossip", text, remedy=server_remedies.when_gone(entry))
     if isinstance(entry.subject, Quarantined):
-        still = " (it still serves with its last valid tags)" if entry.name in serving_in(report) else ""
+        still = " (it still serves with its last valid tags)" if entry.name in _members_serving(report) else ""
         yield _fails("tags", f"{entry.subject.reason}{still}", remedy=server_remedies.when_quarantined(entry))
         return
     if entry.subject is None:
@@ -106,14 +117,34 @@ def stages_of(report: Report, entry: Entry) -> Iterator[Stage]:
     elif report.decision is None:
         yield _fails("decision", "rosterd is still starting")
     else:
+        ports = Ports(report.services)
         for service in services:
             yield _passes(
                 "service", f"matches {service.name}{_origin(service)}", setting="services.match", service=service.name
             )
-            yield from _service_stages(report, report.decision, service, entry.name)
+            servers = ports.servers_of(entry.subject, service).items()
+            yield from _merged(
+                {port: list(_service_stages(report, report.decision, service, name)) for name, port in servers}
+            )
     # Last, so that a warning is never given as the reason of an outage.
     yield from (_fails("tags", each.reason, remedy=each.remedy) for each in unused if not each.bars)
     yield from _stray_states(report, entry.subject)
+
+
+def _merged(by_port: Mapping[int, Sequence[Stage]]) -> Iterator[Stage]:
+    """Yield the stages of a member's servers in one service: once if all have it, and else with the port."""
+    if len(by_port) == 1:
+        yield from chain.from_iterable(by_port.values())
+        return
+    ports_with: dict[Stage, list[int]] = {}
+    for stages in zip_longest(*by_port.values()):
+        for port, stage in zip(by_port, stages, strict=True):
+            if stage is not None:
+                ports_with.setdefault(stage, []).append(port)
+    for stage, ports in ports_with.items():
+        label = f"port {ports[0]}" if len(ports) == 1 else f"ports {', '.join(map(str, ports))}"
+        needs_label = len(ports) < len(by_port) and label not in stage.text
+        yield replace(stage, text=f"{label}: {stage.text}") if needs_label else stage
 
 
 def _stray_states(report: Report, member: Member) -> Iterator[Stage]:
@@ -134,6 +165,12 @@ def serving_in(report: Report, service: str = "") -> frozenset[str]:
         for name, server in servers.items()
         if server.serves
     )
+
+
+def _members_serving(report: Report, service: str = "", *, would: bool = False) -> frozenset[str]:
+    """Return the members of which a server gets requests, or `would` once HAProxy runs what is decided."""
+    servers = _would_serve(report, service) if would else serving_in(report, service)
+    return servers | members_of(servers.difference(name for _, name in report.template_servers))
 
 
 def _passes(name: str, text: str, *, setting: str = "", service: str = "") -> Stage:
@@ -169,7 +206,7 @@ def _no_service(report: Report, member: Member) -> Stage:
 
 
 def _service_stages(report: Report, decision: Decision, service: ServiceSettings, name: str) -> Iterator[Stage]:
-    """Yield the stages of a member in one service that it matches."""
+    """Yield the stages of one of the servers that a member asks for."""
     servers = next((each.servers for each in decision.backends if each.service == service.name), ())
     server = next((each for each in servers if each.name == name), None)
     if server is None:
@@ -177,7 +214,7 @@ def _service_stages(report: Report, decision: Decision, service: ServiceSettings
         return
     if held := next((hold for hold in decision.held if (hold.service, hold.name) == (service.name, name)), None):
         yield _passes("hold", f"kept: {REASONS[held.why]}", setting="policy.hold_s", service=service.name)
-    member = report.table.entries[name].subject
+    member = report.table.entries[member_of(name)].subject
     yield from _port(report, service, member)
     yield _state(service.name, server, member)
     if (service.name, name) in report.set_aside:
@@ -198,7 +235,7 @@ def _why_no_server(report: Report, decision: Decision, service: ServiceSettings,
         kind, left_s = found.kind, max(0.0, found.until - report.now)
         text = found.reason if math.isinf(left_s) else f"{found.reason}, for another {left_s:.0f} s"
         return _fails(kind.stage, text, remedy=kind.remedy, setting=kind.setting, service=service.name)
-    entry = report.table.entries[name]
+    entry = report.table.entries[member_of(name)]
     if entry.status in (Status.FAILED, Status.UNSEEN):
         text = f"hold expired: {entry.status.value} for {round(report.now - entry.since)} s"
         return _fails("hold", text, setting="policy.hold_s", service=key[0])
@@ -225,7 +262,7 @@ def _state(service: str, server: Server, member: Member | Quarantined | None) ->
     if server.state is not AdminState.READY and server_remedies.is_out_for_health(member, service):
         return _fails("state", server_remedies.UNHEALTHY, remedy=server_remedies.UNHEALTHY_REMEDY, service=service)
     if server.state is not AdminState.READY:
-        node = member.node if isinstance(member, Member) and member.is_listed else server.name
+        node = member.node if isinstance(member, Member) and member.is_listed else member_of(server.name)
         tag, name = ("state", node) if is_whole_node else (f"state.{service}", f"{node}/{service}")
         text = f"tagged {tag}={server.state.value}"
         return _fails("state", text, remedy=f"run `{advice.rosterd('ready', name)}`", service=service)
@@ -301,7 +338,7 @@ def _has_check_port(report: Report, service: str) -> bool:
 
 
 def _remedy_for_check(report: Report, service: str, seen: RunningServer) -> str:
-    member = report.table.entries[seen.name].subject
+    member = report.table.entries[member_of(seen.name)].subject
     if seen.check_failure is CheckFailure.CONNECT_TIMEOUT:
         return server_remedies.when_timed_out(member)
     if seen.check_failure is CheckFailure.REFUSED:
@@ -379,7 +416,7 @@ def explanation(report: Report, name: str, what_if: str = "", client: Address | 
     if entry is None and _is_url(report, name):
         return _url_explanation(report, name, what_if, client)
     stages = list(stages_of(report, entry)) if entry else [stage_of_unknown(report, name)]
-    gets_traffic = entry is not None and entry.name in (_would_serve(report) if what_if else serving_in(report))
+    gets_traffic = entry is not None and entry.name in _members_serving(report, would=bool(what_if))
     if entry is None and (of_static := list(_static_stages(report, name))):
         stages, gets_traffic = of_static, any(stage.holds for stage in of_static)
     notes = notes_answer(report, entry.name if entry else name)
@@ -573,11 +610,12 @@ def _service_explanation(report: Report, service: str, what_if: str) -> schema.E
     ]
     entries = [entry for entry in known if entry.status is not Status.LEFT]
     servers_of = _would_serve if what_if else serving_in
-    names = servers_of(report, service)
-    serving = sum(entry.name in names for entry in entries)
+    names = _members_serving(report, service, would=bool(what_if))
+    serving = {entry.name for entry in entries if entry.name in names}
+    servers = sum(member_of(name) in serving for name in servers_of(report, service))
     canary = None if matched.canary_of else stand_ins(report.services).get(service)
     beside = len(servers_of(report, canary)) if canary else 0
-    is_enough = serving + beside >= max(1, min_serving(matched))
+    is_enough = servers + beside >= max(1, min_serving(matched))
     shown = sorted(entries, key=lambda entry: (entry.name in names, entry.name))[:MAX_MEMBERS] or _last_to_leave(known)
     stages = [
         Stage(
@@ -596,7 +634,7 @@ def _service_explanation(report: Report, service: str, what_if: str) -> schema.E
     if is_enough:
         reason = ""
     elif entries:
-        reason = f"{serving} of its {len(entries)} members get traffic"
+        reason = f"{len(serving)} of its {len(entries)} members get traffic"
     else:
         reason = _why_no_members(report, matched)
     return {
@@ -637,6 +675,8 @@ def _as_json(stage: Stage) -> schema.Stage:
 
 def _find_member(report: Report, name: str) -> Entry | None:
     """Return the member; if several have the name, one that is alive, and of these the newest."""
+    if any(name in servers for servers in report.decided.lines.values()):
+        name = member_of(name)
     entries = report.table.entries.values()
     named = [entry for entry in entries if is_meant(name, entry.name, entry.node)]
     return max(named, key=lambda entry: (entry.status is Status.ALIVE, entry.since), default=None)

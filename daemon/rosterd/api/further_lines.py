@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from rosterd.model import Address, ServerKey
+from rosterd.model import Address, ServerKey, member_of
 from rosterd.model.member import ServerUse
 from rosterd.proxy.config_text.lines import may_be_named
 from rosterd.proxy.config_text.own_servers import OwnServer
@@ -32,9 +32,14 @@ class FurtherLines:
 
     def __contains__(self, key: ServerKey) -> bool:
         backend, name = key
-        is_managed = backend in self.report.decided.lines and name in self.report.table.entries
+        is_managed = backend in self.report.decided.lines and self._is_of_member(key)
         is_own = any(each.name == name and may_be_named(each.backend, backend) for each in self.own_servers)
         return not (is_managed or is_own or name.startswith("rosterd:") or self._is_of_neighbour(name))
+
+    def _is_of_member(self, key: ServerKey) -> bool:
+        """True for a member's own server. A template's inner loop may name its lines as a range does."""
+        entries = self.report.table.entries
+        return key[1] in entries or (member_of(key[1]) in entries and key not in self.report.template_servers)
 
     def _is_of_neighbour(self, line_name: str) -> bool:
         """True if the line is named after another member at the address. Of web1 and web10, the longer name counts."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
+from rosterd.model import member_of
+
 if TYPE_CHECKING:
     from rosterd.api import schema
     from rosterd.report import Report
@@ -14,7 +16,7 @@ MAX_LISTED: Final = 100
 
 def notes_answer(report: Report, name: str = "") -> list[schema.ManualNote]:
     """Return the first notes of the member or node with this name, or of all."""
-    notes = ((key, note) for key, note in report.manual_notes.items() if name in ("", key[1], note.node))
+    notes = ((key, note) for key, note in report.manual_notes.items() if name in ("", member_of(key[1]), note.node))
     return [
         {
             "service": service,

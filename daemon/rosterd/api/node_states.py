@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from rosterd.api.wording import canary_of
-from rosterd.model import AdminState, ServerKey
+from rosterd.model import AdminState, ServerKey, member_of, members_of
 from rosterd.serf.state_change import NodeResult, NotShown, Shown
 
 if TYPE_CHECKING:  # the command line shows the result, and loads little
@@ -54,8 +54,8 @@ def last_servers(
     """
     then = "" if is_local else ". After a drain, it then serves until another one answers"
     return [
-        f"{service['name']}: no server would be left but {', '.join(sorted(taken))}, so nothing was changed: start "
-        f"another one, or repeat the command with --force{then}"
+        f"{service['name']}: no server would be left but {', '.join(sorted(members_of(taken)))}, "
+        f"so nothing was changed: start another one, or repeat the command with --force{then}"
         for service, taken, left, beside in _without(status, _chosen(status, members, names))
         if not left + beside and not (is_drain and _has_static_successor(service, taken))
     ]
@@ -84,7 +84,7 @@ def too_few_left(
 
 
 def _chosen(status: schema.Status, members: schema.Members, names: Collection[str]) -> Collection[ServerKey]:
-    """Return the servers that these names mean: NODE in all services, or NODE/SERVICE."""
+    """Return each service and member that these names mean: NODE in all services, or NODE/SERVICE."""
     everywhere = [each["name"] for each in status["services"]]
     asked: dict[str, set[str]] = {}
     for path in names:
@@ -110,8 +110,8 @@ def _without(
         name, ejected = service["name"], {row["server"] for row in service.get("ejected", ())}
         wanted = [row for row in service["servers"] if row["state"] == "ready" and row["weight"] > 0]
         serving = {row["name"] for row in wanted if row["up"] and not row.get("out_by_agent")}
-        good = (serving - ejected) | {row["name"] for row in wanted if (name, row["name"]) in restored}
-        taken[name] = {server for server in serving if (name, server) in chosen}
+        good = (serving - ejected) | {row["name"] for row in wanted if (name, member_of(row["name"])) in restored}
+        taken[name] = {server for server in serving if (name, member_of(server)) in chosen}
         left[name] = len(good - taken[name])
     for service in (each for each in status["services"] if taken[each["name"]]):
         name, canary = service["name"], service.get("canary")

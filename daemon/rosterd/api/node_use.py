@@ -17,10 +17,21 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from rosterd.api.explain import stages_of
-from rosterd.model import AdminState, Entry, Member, Quarantined, RunningServer, ServerKey, Status
+from rosterd.model import (
+    AdminState,
+    Entry,
+    Member,
+    Quarantined,
+    RunningServer,
+    ServerKey,
+    Status,
+    member_of,
+    members_of,
+)
 from rosterd.model.member import ServerUse
 from rosterd.model.running import CheckFailure
 from rosterd.model.server import Options, ProxyOptions
+from rosterd.policy.candidates import Ports, wanted_names
 from rosterd.proxy.outgoing_use import OutgoingUse
 from rosterd.proxy.runtime_api.stats import FAILURES_BY_NAME, PASSED_NAMES
 from rosterd.proxy.server_use import ServerStat, WorkerUse
@@ -54,6 +65,20 @@ class CheckTiming:
     default_timeout_s: float
 
 
+@dataclass(frozen=True, slots=True)
+class ServersOf:
+    """The names that the servers of these members can have in any worker, whatever their ranges were then.
+
+    A `static` server such as `db:5432` only looks like one of them.
+    """
+
+    members: Collection[str]
+    static: Collection[str]
+
+    def __contains__(self, name: object) -> bool:
+        return name in self.members or (member_of(str(name)) in self.members and name not in self.static)
+
+
 def server_names(report: Report, name: str) -> frozenset[str]:
     """Return a member's name with those that its node had before its agent restarted, which may still have requests."""
     entry = report.table.entries.get(name)
@@ -65,14 +90,14 @@ def server_names(report: Report, name: str) -> frozenset[str]:
 
 
 def wanted_servers(report: Report, names: Collection[str], services: Collection[str]) -> frozenset[ServerKey]:
-    """Return the servers of these names that should get requests, whatever HAProxy does at the moment."""
+    """Return the servers of these members that should get requests, whatever HAProxy does at the moment."""
     return frozenset(
-        (service, name)
-        for service, servers in report.decided.lines.items()
+        (service, server.name)
+        for service in services or report.decided.lines
         for name in names
-        if (not services or service in services) and name in servers
-        if servers[name].state is AdminState.READY and servers[name].weight > 0
-        if (service, name) not in report.set_aside
+        for server in report.decided.servers_of(service, name)
+        if server.state is AdminState.READY and server.weight > 0
+        if (service, server.name) not in report.set_aside
     )
 
 
@@ -86,12 +111,13 @@ def use_of(
 ) -> ServerUse:
     """Return the verdicts on a member in the services `asked`, or in all; `proxies` are the backends' options."""
     current = [server for worker in workers if not worker.is_old for server in worker.servers]
-    stats = {server.service: server for server in current if server.name == name}
+    stats = {(server.service, server.name): server for server in current if member_of(server.name) == name}
     entry = report.table.entries.get(name)
     services = _services(report, entry, asked)
-    reasons = {each.name: _unhealthy(report, each, name, stats.get(each.name)) for each in services}
+    servers = _expected_servers(report, services, name)
+    reasons = {_label(key): _unhealthy(report, service, key[1], stats.get(key)) for key, service in servers.items()}
     unhealthy = _unknown_member(entry) or _joined(reasons | ({} if asked else _refused_sites(report, entry)))
-    ages = (_check_age_s(report, each, stats[each.name], timing) for each in services if each.name in stats)
+    ages = (_check_age_s(report, service, stats[key], timing) for key, service in servers.items() if key in stats)
     sessions = sum(server.sessions for worker in workers for server in worker.servers)
     wanted = wanted_servers(report, server_names(report, name), asked)
     serving = [server for server in current if server.is_open or (server.service, server.name) in wanted]
@@ -104,12 +130,28 @@ def use_of(
             (*_not_idle(report, workers, sessions, name, in_services), *sticky, *_static_twins(report, name, asked))
         ),
         unhealthy=unhealthy,
-        not_back=unhealthy or _joined({each.name: _not_back(report, stats[each.name]) for each in services}),
+        not_back=unhealthy or _joined({_label(key): _not_back(report, stats[key]) for key in servers}),
         checked_s=round(max(ages, default=0.0), 3),
         services=len(services),
         slow_start_s=max((each.slow_start_s for each in services), default=0.0),
         check_status=min(filter(None, (_failing_status(report, stat) for stat in stats.values())), default=0),
     )
+
+
+def _expected_servers(
+    report: Report, services: Sequence[ServiceSettings], name: str
+) -> Mapping[ServerKey, ServiceSettings]:
+    """Return the servers that a member's tags ask for in these services, each with its service."""
+    by_name = {each.name: each for each in services}
+    keys = wanted_names(report.table.entries.get(name), Ports(report.services))
+    return {key: by_name[key[0]] for key in keys if key[0] in by_name}
+
+
+def _label(key: ServerKey) -> str:
+    """Return the service of a server, with the port if it is one of a range."""
+    service, name = key
+    port = name.partition(":")[2]
+    return f"{service} port {port}" if port else service
 
 
 def with_outgoing(use: ServerUse, containers: Sequence[OutgoingUse]) -> ServerUse:
@@ -131,7 +173,12 @@ def _failing_status(report: Report, stat: ServerStat) -> int:
 
 
 def _joined(reasons: Mapping[str, str]) -> str:
-    return "; ".join(f"{service}: {reason}" for service, reason in reasons.items() if reason)
+    """Join the reasons by their labels. A query's response is short, so only the first port of a range is named."""
+    by_service: dict[str, str] = {}
+    for label, reason in reasons.items():
+        if reason:
+            by_service.setdefault(label.partition(" ")[0], f"{label}: {reason}")
+    return "; ".join(by_service.values())
 
 
 def _not_idle(
@@ -140,7 +187,7 @@ def _not_idle(
     if sessions:
         yield f"{sessions} in progress"
     if services:
-        is_kept = any(name in report.decided.holds.get(service, {}) for service in services)
+        is_kept = any(name in members_of(report.decided.holds.get(service, ())) for service in services)
         yield f"still serves it in {', '.join(sorted(services))}{', as no other server is up' if is_kept else ''}"
     if unassigned := sum(worker.unassigned for worker in workers):
         yield f"an old worker has {unassigned} open client connections that can still reach it"
@@ -149,11 +196,11 @@ def _not_idle(
 def _static_twins(report: Report, name: str, asked: Sequence[str]) -> Iterator[str]:
     """Yield a reason for each static server that sends requests to the member's endpoint, as its old line does."""
     for service, endpoints in report.view.serving_static.items() if report.view else ():
-        server = report.decided.lines.get(service, {}).get(name)
-        if server is None or (asked and service not in asked):
+        if asked and service not in asked:
             continue
+        own = {server.endpoint for server in report.decided.servers_of(service, name)}
         for static, endpoint in endpoints.items():
-            if endpoint == server.endpoint:
+            if endpoint in own:
                 yield f"the static server {service}/{static} has the same address and port: delete its line"
 
 
@@ -203,12 +250,12 @@ def _unknown_member(entry: Entry | None) -> str:
 def _unhealthy(report: Report, service: ServiceSettings, name: str, stat: ServerStat | None) -> str:
     if stat is None or name not in report.decided.lines.get(service.name, {}):
         for error in report.service_table.errors:
-            if error.bars and error.service == service.name and name in error.members:
+            if error.bars and error.service == service.name and member_of(name) in error.members:
                 return error.text
-        stages = stages_of(report, report.table.entries[name])
+        stages = stages_of(report, report.table.entries[member_of(name)])
         return next((each.text for each in stages if each.service == service.name and not each.holds), "not added yet")
     if stat.status.startswith("MAINT"):
-        member = report.table.entries[name].subject
+        member = report.table.entries[member_of(name)].subject
         is_drained = (
             isinstance(member, Member) and member.tags_for(service.name, service.declared_as).state is AdminState.DRAIN
         )
@@ -258,7 +305,7 @@ def _check_age_s(report: Report, service: ServiceSettings, stat: ServerStat, tim
 
 def _not_back(report: Report, stat: ServerStat) -> str:
     server = report.decided.lines[stat.service][stat.name]
-    member = report.table.entries[stat.name].subject
+    member = report.table.entries[member_of(stat.name)].subject
     if isinstance(member, Member) and is_unhealthy(member.tags):
         return "Docker's HEALTHCHECK calls it unhealthy"
     if isinstance(member, Member) and (state := member.tags_for(stat.service).state) is not AdminState.READY:

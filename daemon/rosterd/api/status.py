@@ -304,7 +304,7 @@ def _tag_values(report: Report, service: str, tag: str) -> list[str]:
     """Only the first servers count, so that a response does not visit thousands of machines."""
     values = set()
     for name in islice(report.decided.lines.get(service, ()), MAX_CONTAINERS):
-        entry = report.table.entries.get(name)
+        entry = report.table.entry_of(name)
         if entry and isinstance(entry.subject, Member) and tag in entry.subject.tags:
             values.add(entry.subject.tags[tag])
     return sorted(values)

@@ -62,6 +62,7 @@ from rosterd.model import (
     Server,
     ServerKey,
     Status,
+    members_of,
 )
 from rosterd.paths import DEFAULT_CERTIFICATE
 from rosterd.policy import Decision, PolicyInput, ServersByBackend, answers_in, decide, inherited_lines
@@ -145,11 +146,14 @@ def with_shares(
     here = (each.subject for each in entries.values() if isinstance(each.subject, Member) and each.subject.role == ROLE)
     tags = next((each.tags for each in here if str(each.address) == own), {})
     shown = {each["name"]: each for each in status.get("services", ())}
+    ports = Ports(services)
     backends, forced = list[Backend](), set[ServerKey]()
     for service, plain in zip(services, desired.backends, strict=True):
         found, row = running.backends.get(service.name, {}), shown.get(service.name, {})
         order = tuple(map(tuple, (row.get("zone") or {}).get("priorities", ())))
-        facts = Facts(service, plain, entries, found, zone=tags.get(service.prefer or "", ""), zone_order=order)
+        facts = Facts(
+            service, plain, entries, found, zone=tags.get(service.prefer or "", ""), zone_order=order, ports=ports
+        )
         backend = weigh(facts, None, 0.0).backend if service.is_adjusted else plain
         if service.slow_start_s or service.error_limit or row.get("checks_ignored"):
             known = {server["name"]: server for server in row.get("servers", ())}
@@ -492,7 +496,7 @@ def _left_out(table: Table, decision: Decision, *, is_of_file: bool) -> Iterator
     """Yield the members that lack a server, each with the reason."""
     excluded = [each for each in decision.exclusions if each.name not in decision.lines[each.service]]
     yield from ((each.name, f"in {each.service}: {each.reason}") for each in excluded)
-    known = {each.name for each in excluded}.union(*decision.lines.values())
+    known = members_of({each.name for each in excluded}.union(*decision.lines.values()))
     for name, entry in table.entries.items():
         if name in known:
             continue

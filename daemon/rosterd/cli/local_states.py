@@ -27,10 +27,21 @@ from rosterd.cli.cluster import (
 from rosterd.cli.output import print_json, print_states
 from rosterd.cli.queries import ask_status
 from rosterd.errors import DaemonTooOld, NodeUnknown, NodeUnmoved, SerfUnreachable
-from rosterd.model import Action, AdminState, AgentCheck, DisableAgent, EnableAgent, Running, ServerKey, SetState
+from rosterd.model import (
+    Action,
+    AdminState,
+    AgentCheck,
+    DisableAgent,
+    EnableAgent,
+    Running,
+    ServerKey,
+    SetState,
+    member_of,
+)
 from rosterd.proxy.socket import HAProxySocket, carry_out, observe
 from rosterd.reconcile.observer import MAX_FULL_POLL_S
 from rosterd.serf.forget_query import END_NOTES, UNKNOWN
+from rosterd.serf.node_names import one_port_refusal
 from rosterd.serf.own_node import own_name
 from rosterd.serf.rpc import ask_balancers
 from rosterd.serf.server_use_query import payload_for
@@ -63,7 +74,7 @@ class Target:
         return bool(re.fullmatch(rf"{re.escape(self.node)}-[0-9a-f]{{6}}", self.name))
 
     def has(self, service: str, server: str) -> bool:
-        return server == self.name and (not self.services or service in self.services)
+        return member_of(server) == self.name and (not self.services or service in self.services)
 
 
 def find_target(path: str, status: schema.Status, members: schema.Members) -> Target:
@@ -74,11 +85,14 @@ def find_target(path: str, status: schema.Status, members: schema.Members) -> Ta
     """
     name, *services = path.split("/")
     rows = [row for row in members["members"] if name in (row["name"], row["node"])]
-    served = {row["name"] for service in status["services"] for row in service["servers"]}
+    served = {member_of(row["name"]) for service in status["services"] for row in service["servers"]}
     alive = {row["name"]: row["node"] for row in rows if row["status"] == "alive"}
     held = {row["name"]: row["node"] for row in rows if row["name"] in served}
-    away = {row["server"]: row["node"] for row in status["manual_notes"] if name in (row["server"], row["node"])}
+    noted = {member_of(row["server"]): row["node"] for row in status["manual_notes"]}
+    away = {member: node for member, node in noted.items() if name in (member, node)}
     found = alive or held or away
+    if not found and member_of(name) != name and member_of(name) in served:
+        raise NodeUnknown(one_port_refusal(name))
     if not found:
         raise NodeUnknown(
             f"no member {name!r} has a server on this balancer: see `{advice.STATUS}`. For a `server` line of your "
@@ -101,7 +115,8 @@ def _has_note(target: Target, status: schema.Status) -> bool:
 
 def _weightless_in(target: Target, status: schema.Status) -> str:
     """Return the services in which the target's server has weight 0, with commas."""
-    return ", ".join(service["name"] for service, row in _servers_of(target, status) if row["weight"] == 0)
+    names = (service["name"] for service, row in _servers_of(target, status) if row["weight"] == 0)
+    return ", ".join(dict.fromkeys(names))
 
 
 def refuse_unfit(target: Target, status: schema.Status) -> None:

@@ -36,7 +36,7 @@ from rosterd.errors import (
     RosterdError,
     SerfError,
 )
-from rosterd.model import AdminState
+from rosterd.model import AdminState, member_of
 from rosterd.serf.node_names import Node, nodes_of, spelled_out
 from rosterd.serf.roll_lock import keep_drained
 from rosterd.serf.rpc import members
@@ -173,10 +173,11 @@ def _name_manual_states(settings_file: Path | None, nodes: Sequence[Node]) -> No
     """Show which of these nodes a manual state keeps out of the balancer on this machine, if there is one."""
     with contextlib.suppress(RosterdError):  # the command itself has succeeded
         services = ask_status(settings_file, state="unhealthy")["services"]
-        manual = [(each["name"], row) for each in services for row in each["servers"] if row.get("manual_state")]
+        rows = ((each["name"], row) for each in services for row in each["servers"] if row.get("manual_state"))
+        manual = {(service, member_of(row["name"])): row for service, row in rows}
         for node in nodes:
-            for service, row in manual:
-                if row["name"] == node.name and (not node.services or service in node.services):
+            for (service, member), row in manual.items():
+                if member == node.name and (not node.services or service in node.services):
                     ready = advice.rosterd("ready", "--local", node.path)
                     show_line(f"{node.node}/{service} keeps its manual state {row['state']} here, until `{ready}`")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from dataclasses import replace
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, Final
@@ -11,7 +12,7 @@ from typing import Any, Final
 import structlog
 
 from rosterd.members.validation import NAME
-from rosterd.model import AdminState, ServerKey
+from rosterd.model import AdminState, ServerKey, port_name
 from rosterd.reconcile.manual_notes import ManualNote, ManualNotes
 from rosterd.system.stored_json import StoredJson
 
@@ -53,7 +54,7 @@ class StoredNotes:
         rows = [
             {
                 "service": service,
-                "server": name,
+                **_name_fields(name, note),
                 "node": note.node,
                 "address": str(note.address),
                 "state": note.state.value,
@@ -70,11 +71,20 @@ class StoredNotes:
         log.warning("manual_states.backup_failed", error=f"{self._file.path}: {error}", effect=effect)
 
 
+def _name_fields(name: str, note: ManualNote) -> Mapping[str, object]:
+    """Return the fields that name a server. The port stands apart, since 0.9.0 would refuse the whole file."""
+    member, _, port = name.partition(":")
+    if not port:
+        return {"server": member}
+    return {"server": member, "port": int(port), "is_of_machine": note.is_of_machine}
+
+
 def _notes_in(stored: Any) -> Mapping[ServerKey, ManualNote]:  # noqa: ANN401  any JSON value
     notes = {}
     for row in stored["servers"]:
         if not NAME.fullmatch(row["server"]):
             raise ValueError(f"{row['server']!r} is no server's name")
         note = ManualNote(_STATES[row["state"]], ip_address(row["address"]), str(row["node"]))
-        notes[str(row["service"]), row["server"]] = note
+        name = port_name(row["server"], int(row["port"])) if "port" in row else row["server"]
+        notes[str(row["service"]), name] = replace(note, is_of_machine=bool(row.get("is_of_machine", True)))
     return notes

@@ -16,7 +16,7 @@ import structlog
 from rosterd.admin.sources import impatient_master
 from rosterd.api.balancers import alive_balancers, own_rules, own_state
 from rosterd.api.further_lines import FurtherLines, open_lines, with_further, without_further
-from rosterd.api.node_use import CheckTiming, server_names, use_of, wanted_servers, with_outgoing
+from rosterd.api.node_use import CheckTiming, ServersOf, server_names, use_of, wanted_servers, with_outgoing
 from rosterd.certificates.admission import Admission, without_https
 from rosterd.certificates.keeper import CertificateKeeper
 from rosterd.certificates.other_certificates import OtherCertificates
@@ -199,8 +199,9 @@ async def _workers_of(
     report, revision = control.report(), control.reconciler.rollout.last_good_or_candidate
     names = server_names(report, name)
     further = FurtherLines(report, names, revision.own_servers)
-    outgoing = await read_outgoing(revision.settings.proxy.config_file.parent, names, services, further)
-    return await read_workers(master, names, services, further), outgoing
+    servers = ServersOf(names, frozenset(server for _, server in report.template_servers))
+    outgoing = await read_outgoing(revision.settings.proxy.config_file.parent, servers, services, further)
+    return await read_workers(master, servers, services, further), outgoing
 
 
 def balancer_answers(control: Control, master: Master) -> Mapping[str, Answer]:

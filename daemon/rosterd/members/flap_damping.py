@@ -187,7 +187,12 @@ def _traffic(entry: Entry, services: Iterable[Service]) -> object:
     member = entry.subject
     if not isinstance(member, Member):
         return None
-    return member.weight, member.state, [member.service_tags.get(service.name) for service in services]
+    return (
+        member.weight,
+        member.state,
+        member.port_count,
+        [member.service_tags.get(service.name) for service in services],
+    )
 
 
 def _name(entry: Entry) -> Key:

@@ -31,6 +31,7 @@ from rosterd.model import (
     Quarantined,
     Status,
     Transition,
+    member_of,
 )
 from rosterd.model.layered import changed_keys, with_changes
 
@@ -61,6 +62,10 @@ class Table:
 
     def count(self, status: Status) -> int:
         return sum(1 for entry in self.entries.values() if entry.status is status)
+
+    def entry_of(self, server: str) -> Entry | None:
+        """Return the member that a server belongs to."""
+        return self.entries.get(member_of(server))
 
     def members(self) -> Iterator[Member]:
         """Yield the valid, alive members."""
@@ -111,7 +116,7 @@ def changed_names(old: Table, new: Table) -> frozenset[str]:
 
 def inherit(names: Iterable[str], now: float) -> Table:
     """Return the table of a daemon that has just started beside a HAProxy that already serves `names`."""
-    entries = {name: Entry(name, Status.UNSEEN, now, None, None) for name in names}
+    entries = {name: Entry(name, Status.UNSEEN, now, None, None) for name in map(member_of, names)}
     return Table(entries, unlisted=frozenset(entries))
 
 
@@ -125,8 +130,8 @@ def advance(
 ) -> tuple[Table, tuple[Change, ...]]:
     """Return the table after one reply of the agent, and the changes from the old table, ordered by name.
 
-    `served` are the names of all servers that are configured now: the table keeps their members even if the reply does
-    not list them. Members are parsed again if the `TagRules` of the `services` have changed for them.
+    `served` are the members that have a server now: the table keeps them even if the reply does not list them.
+    Members are parsed again if the `TagRules` of the `services` have changed for them.
     """
     rules = TagRules.of(services)
     is_same_validation = table.rules == rules
@@ -267,6 +272,8 @@ def _change(transition: Transition, entry: Entry, detail: str) -> Change:
 def _endpoint(subject: Member | Quarantined | None) -> str:
     if not isinstance(subject, Member):
         return ""
+    if subject.port is not None and subject.port_count is not None:
+        return f"{subject.address} ports {subject.port}-{subject.port + subject.port_count - 1}"
     return str(subject.address) if subject.port is None else f"{subject.address} port {subject.port}"
 
 

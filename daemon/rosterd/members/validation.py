@@ -21,8 +21,9 @@ from typing import Final, Protocol
 from rosterd.escaping import SHOWN_LENGTH, printable, shown_name
 from rosterd.model import Address, AdminState, Member, MemberRecord, Quarantined, ServiceTags, Status
 from rosterd.model.server import NO_TAGS
+from rosterd_node.endpoints import HIGHEST_PORT
 from rosterd_node.sites import implied_tags
-from rosterd_node.tags import VALUE, VALUE_RULE, canonical, expected, is_unhealthy
+from rosterd_node.tags import PORT_COUNT, REGISTRAR, VALUE, VALUE_RULE, canonical, expected, is_unhealthy
 
 # --- addresses ---------------------------------------------------------------------------------------------------
 
@@ -84,7 +85,7 @@ RESERVED_NAMES = frozenset({"FRONTEND", "BACKEND"})
 """Names of HAProxy's own rows in its statistics."""
 
 
-SERVICE_PREFIXES = ("port.", "weight.", "state.")
+SERVICE_PREFIXES = ("port.", f"{PORT_COUNT}.", "weight.", "state.")
 """Prefixes of the tags for one service, whose name follows."""
 
 
@@ -158,6 +159,8 @@ def parse_member(record: MemberRecord, rules: TagRules = NO_RULES) -> Member | Q
     """Return the member of a record, or a `Quarantined` with the field that does not parse and the reason."""
     raw = with_implied_tags(stripped_tags(record.tags))
     tags = {printable(key): printable(value) for key, value in raw.items()}
+    if record.is_listed or REGISTRAR in tags:  # a container has no ranges: a host's next port is another container's
+        raw = {key: value for key, value in raw.items() if key.partition(b".")[0] != PORT_COUNT.encode()}
     try:
         for service in rules.tagged:
             if service.matches(tags):
@@ -174,6 +177,7 @@ def parse_member(record: MemberRecord, rules: TagRules = NO_RULES) -> Member | Q
             tags=tags,
             service_tags=_service_tags(raw, _services_in(tags), rules.names),
             is_listed=record.is_listed,
+            port_count=_port_count(raw, ""),
         )
     except _InvalidField as error:
         return Quarantined(
@@ -284,12 +288,25 @@ def _service_tags(
     for name in suffixes:
         try:
             found[name] = ServiceTags(
-                _number(tags, f"port.{name}"), _number(tags, f"weight.{name}"), _state(tags, f"state.{name}")
+                _number(tags, f"port.{name}"),
+                _number(tags, f"weight.{name}"),
+                _state(tags, f"state.{name}"),
+                _port_count(tags, f".{name}"),
             )
         except _InvalidField:
             if name in services:
                 raise
     return found
+
+
+def _port_count(tags: Mapping[bytes, bytes], suffix: str) -> int | None:
+    count = _number(tags, PORT_COUNT + suffix)
+    if count is None:
+        return None
+    first = _number(tags, f"port{suffix}") or _number(tags, "port")
+    if first is not None and first + count - 1 > HIGHEST_PORT:
+        raise _InvalidField(f"tag {PORT_COUNT}{suffix} '{count}' leads from port {first} beyond {HIGHEST_PORT}")
+    return count
 
 
 def _number(tags: Mapping[bytes, bytes], tag: str) -> int | None:

@@ -60,6 +60,9 @@ from rosterd.model.server import (
     Server,
     ServerKey,
     ServerText,
+    member_of,
+    members_of,
+    port_name,
 )
 
 __all__ = [
@@ -115,4 +118,7 @@ __all__ = [
     "Status",
     "Transition",
     "Wait",
+    "member_of",
+    "members_of",
+    "port_name",
 ]

@@ -119,6 +119,7 @@ class ServiceTags:
     port: int | None
     weight: int | None
     state: AdminState
+    port_count: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,6 +141,8 @@ class Member:
     tags: Mapping[str, str]
     service_tags: Mapping[str, ServiceTags] = field(default_factory=dict)
     is_listed: bool = False
+    port_count: int | None = None
+    """How many ports it serves on, beginning with `port`; None without that tag, and for a container."""
 
     def tags_for(self, *names: str) -> ServiceTags:
         """Return the values for one service: the tags for its names take precedence, in order, over the plain ones.

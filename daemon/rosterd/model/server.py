@@ -21,6 +21,23 @@ NO_TAGS: Final[Mapping[str, str]] = {}
 """The tags of most servers: one object for all of them."""
 
 
+def port_name(member: str, port: int) -> str:
+    """Return the name of the server for one port of a member's range. No valid member has a colon in its name."""
+    return f"{member}:{port}"
+
+
+def member_of(server: str) -> str:
+    """Return the name of the member that a server belongs to."""
+    return server.partition(":")[0]
+
+
+def members_of(servers: Iterable[str]) -> frozenset[str]:
+    """Return the members that these servers belong to."""
+    names = frozenset(servers)
+    has_ranges = ":" in "".join(names)  # there may be thousands, so the usual case has no loop of Python
+    return frozenset(map(member_of, names)) if has_ranges else names
+
+
 @dataclass(frozen=True, slots=True)
 class Server:
     """One server line. `name` and `id` are unique in their service and survive restarts.
@@ -44,7 +61,12 @@ class Server:
 
     @property
     def node(self) -> str:
-        """The name of the machine or container, which stays the same when its agent restarts."""
+        """The name of the machine or container, which stays the same when its agent restarts.
+
+        It is for templates, whose cookies have to tell servers apart. So a server of a range has its port in it.
+        """
+        if self.node_tag and member_of(self.name) != self.name:
+            return port_name(self.node_tag, self.port)
         return self.node_tag or self.name
 
     @property
@@ -85,6 +107,13 @@ class Backend:
     @cached_property
     def by_name(self) -> Mapping[str, Server]:
         return {server.name: server for server in self.servers}
+
+    def names_of(self, member: str) -> list[str]:
+        """Return the names of a member's servers."""
+        first = bisect_left(self.servers, f"{member}:", key=attrgetter("name"))
+        end = bisect_left(self.servers, f"{member};", first, key=attrgetter("name"))  # the character after the colon
+        of_range = [server.name for server in self.servers[first:end]]
+        return [member, *of_range] if member in self.by_name else of_range
 
     def with_factor(self, check_interval_factor: int) -> Backend:
         return self._with_lines(replace(self, check_interval_factor=check_interval_factor), self.by_name)

@@ -5,16 +5,30 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import groupby
 from operator import itemgetter
 from typing import Final, TypeAlias
 
 from rosterd.members.table import Matching
 from rosterd.members.validation import effective_address, template_tags
-from rosterd.model import AdminState, Backend, Entry, Member, Quarantined, Server, ServiceTags, Status
+from rosterd.model import (
+    AdminState,
+    Backend,
+    Entry,
+    Member,
+    Quarantined,
+    Server,
+    ServerKey,
+    ServiceTags,
+    Status,
+    member_of,
+    port_name,
+)
 from rosterd.model.layered import between_common_ends, with_changes
 from rosterd.policy.hold import Held, HoldRules
 from rosterd.policy.inputs import PolicyInput
 from rosterd.settings import ServiceSettings
+from rosterd_node.endpoints import HIGHEST_PORT
 from rosterd_node.hosts.listing import RETIRED
 
 # --- ports -------------------------------------------------------------------------------------------------------
@@ -27,6 +41,8 @@ from rosterd_node.hosts.listing import RETIRED
 # - Any other service uses its `services.port`.
 #
 # A host forwards only the ports in a container's tags, so the tag `port` of a listed container applies to all services.
+#
+# The tag `port_count.NAME` makes that port the first of a range. `port_count` does so wherever `port` would apply.
 
 
 class Ports:
@@ -48,6 +64,22 @@ class Ports:
         if member.port is None or self.owner_of_plain(member, service) is not None:
             return service.port
         return member.port
+
+    def servers_of(self, member: Member, service: ServiceSettings) -> Mapping[str, int]:
+        """Return the names of the member's servers in a service that it matches, each with its port."""
+        first, count = self.port_of(member, service), self._count_of(member, service)
+        if count is None:
+            return {member.name: first}
+        return {port_name(member.name, port): port for port in range(first, min(first + count, HIGHEST_PORT + 1))}
+
+    def _count_of(self, member: Member, service: ServiceSettings) -> int | None:
+        for name in (service.name, service.declared_as) if member.service_tags else ():
+            own = member.service_tags.get(name)
+            if own is not None and (own.port_count is not None or own.port is not None):
+                return own.port_count
+        if member.port_count is None or self.owner_of_plain(member, service) is not None:
+            return None
+        return member.port_count
 
     def owner_of_plain(self, member: Member, service: ServiceSettings) -> ServiceSettings | None:
         """Return the service that the member's `port` tag applies to; None if it applies to this one."""
@@ -144,28 +176,50 @@ def matching_members(entries: Mapping[str, Entry], matching: Matching[ServiceSet
     return found
 
 
+def wanted_names(entry: Entry | None, ports: Ports) -> Iterator[ServerKey]:
+    """Yield the servers that a member's tags ask for, whatever its status."""
+    if entry is not None and isinstance(member := entry.subject, Member):
+        for service in ports.matching.services_of(member.tags):
+            for name in ports.servers_of(member, service):
+                yield service.name, name
+
+
 def candidates(
-    entries: Iterable[Entry], service: ServiceSettings, served: Mapping[str, Server], holding: HoldRules, ports: Ports
+    names: Iterable[str],
+    entries: Mapping[str, Entry],
+    service: ServiceSettings,
+    holding: HoldRules,
+    ports: Ports,
 ) -> Iterator[Candidate]:
-    """Yield the servers that may be served, ordered by name; `served` are the present lines of the service.
+    """Yield those of the named servers that may be served, ordered by name.
 
-    Only an alive member that matches the service, or one that has a line in it, can be among them.
+    Only one that an alive member asks for, or that has a line in the service, can be among them. Each port of a range
+    goes on from here like a member of its own.
     """
-    for entry in sorted(entries, key=_name):
-        if (found := _candidate(entry, service, served.get(entry.name), holding, ports)) is not None:
-            yield found
+    served = holding.view.served.get(service.name, {})
+    for member, its_names in groupby(sorted(names), member_of):
+        if (entry := entries.get(member)) is None:
+            continue
+        wanted = _wanted_ports(entry, service, ports)
+        for name in its_names:
+            of_server = entry if name == member else replace(entry, name=name)
+            if (found := _candidate(of_server, service, served.get(name), holding, wanted.get(name))) is not None:
+                yield found
 
 
-def _name(entry: Entry) -> str:
-    return entry.name
+def _wanted_ports(entry: Entry, service: ServiceSettings, ports: Ports) -> Mapping[str, int]:
+    if entry.status is Status.ALIVE and isinstance(entry.subject, Member) and service.matches(entry.subject.tags):
+        return ports.servers_of(entry.subject, service)
+    return {}
 
 
 def _candidate(
-    entry: Entry, service: ServiceSettings, line: Server | None, holding: HoldRules, ports: Ports
+    entry: Entry, service: ServiceSettings, line: Server | None, holding: HoldRules, port: int | None
 ) -> Candidate | None:
+    """`entry` has the name of the server, and `port` is None unless its member asks for it."""
     match entry.status, entry.subject:
-        case Status.ALIVE, Member() as member if service.matches(member.tags):
-            server = _line(member, service, line, ports)
+        case Status.ALIVE, Member() as member if port is not None:
+            server = _line(entry.name, member, service, line, port)
             return Candidate(server, as_last=_as_last(server, line, holding.of_drained(entry)))
         case _ if line is None or holding.has_never_passed(entry):
             return None  # there is nothing to hold: most members that left, and servers that never passed a check
@@ -220,16 +274,16 @@ def _as_last(server: Server, line: Server | None, hold: Held) -> Candidate | Non
     return Candidate(replace(server, weight=line.weight, state=AdminState.READY), hold)
 
 
-def _line(member: Member, service: ServiceSettings, line: Server | None, ports: Ports) -> Server:
+def _line(name: str, member: Member, service: ServiceSettings, line: Server | None, port: int) -> Server:
     """Return the server line that the member's tags give; the same object if nothing has changed."""
     tags = member.tags_for(service.name, service.declared_as)
-    port, shown = ports.port_of(member, service), template_tags(member.tags, service.tags)
+    shown = template_tags(member.tags, service.tags)
     values = member.address, port, _weight(tags, service), tags.state, shown, _node_tag(member)
     if line is None:
-        return Server(member.name, 0, *values)  # `rules.with_ids` assigns the id
+        return Server(name, 0, *values)  # `rules.with_ids` assigns the id
     if (line.address, line.port, line.weight, line.state, line.tags, line.node_tag) == values:
         return line
-    return Server(member.name, line.id, *values)
+    return Server(name, line.id, *values)
 
 
 def _weight(tags: ServiceTags, service: ServiceSettings) -> int:

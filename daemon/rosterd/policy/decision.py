@@ -8,8 +8,8 @@ from functools import cached_property
 from typing import Final
 
 from rosterd.members.table import Table
-from rosterd.model import Backend, Quarantined, ServerKey, Status
-from rosterd.policy.candidates import InUse, Ports, matching_members
+from rosterd.model import Backend, Quarantined, Server, ServerKey, Status
+from rosterd.policy.candidates import InUse, Ports, wanted_names
 from rosterd.policy.exclusions import TRACKS_ABSENT, Category, Exclusion
 from rosterd.policy.hold import DRAINED, Held, isolation, next_end
 from rosterd.policy.inputs import PolicyInput, ServersByBackend
@@ -86,6 +86,15 @@ class Decision:
         """The holds that last only while too few other servers serve."""
         return tuple(hold for hold in self.held if hold.is_spare or hold.why == DRAINED)
 
+    def servers_of(self, service: str, member: str) -> list[Server]:
+        """Return a member's servers in a service."""
+        backend = self._by_service.get(service)
+        return [backend.by_name[name] for name in backend.names_of(member)] if backend else []
+
+    @cached_property
+    def _by_service(self) -> Mapping[str, Backend]:
+        return {backend.service: backend for backend in self.backends}
+
     def following(self, past: Decision, taken: Mapping[str, InUse]) -> Decision:
         """Fill the caches from the past decision, since computing them would visit all servers."""
         vars(self)["taken"] = taken
@@ -106,7 +115,7 @@ def decide(
     reason = isolation(table, view, limits)
     guarded = bool(reason) and not view.guard_overridden
     rules = Rules(table=table, view=view, limits=limits, now=now, ports=ports, guarded=guarded)
-    matching = matching_members(table.entries, ports.matching)
+    matching = _wanted_by_service(table, ports)
     backends: list[Backend] = []
     held: list[Held] = []
     exclusions: list[Exclusion] = []
@@ -126,6 +135,16 @@ def decide(
         review_at=next_end(held, exclusions, limits, now),
     )
     return _without_untracked(decision, rules) if view.tracked_services else decision
+
+
+def _wanted_by_service(table: Table, ports: Ports) -> Mapping[str, Sequence[str]]:
+    """Return the names of the servers that the alive members ask for."""
+    found: dict[str, list[str]] = {}
+    for entry in table.entries.values():
+        if entry.status is Status.ALIVE:
+            for service, name in wanted_names(entry, ports):
+                found.setdefault(service, []).append(name)
+    return found
 
 
 def _without_untracked(decision: Decision, rules: Rules) -> Decision:

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from itertools import islice
 
 from rosterd.members.table import Table
-from rosterd.model import Entry, Status
+from rosterd.model import Entry, Status, member_of, members_of
 from rosterd.model.layered import plain
 from rosterd.policy.exclusions import Exclusion
 from rosterd.policy.inputs import PolicyInput
@@ -147,17 +147,19 @@ def isolation(
     for service, number in away.items():
         if number >= 2 and _are_many(number, service, view, limits.guard_failed_ratio):
             total = view.count_for_guard(service, view.served[service])
-            return f"{number} of {total} servers of {service} are failed or unseen"
+            has_ranges = len(members_of(view.served[service])) < len(view.served[service])
+            return f"{number} of {total} {'machines' if has_ranges else 'servers'} of {service} are failed or unseen"
     return ""
 
 
 def _away(table: Table, view: PolicyInput, suspects: Mapping[str, Iterable[str]]) -> Mapping[str, int]:
-    """Count the failed or unseen servers of each service that matter to the guard."""
+    """Count the failed or unseen machines of each service that matter to the guard."""
     entries, found = plain(table.entries), dict[str, int]()
     for service in filter(suspects.__contains__, view.served):
         served = plain(view.served[service])
-        names = [name for name in suspects[service] if name in served and name in entries]
-        found[service] = view.count_for_guard(service, [name for name in names if entries[name].status in _AWAY])
+        of_servers = ((name, entries.get(member_of(name))) for name in suspects[service] if name in served)
+        names = [name for name, entry in of_servers if entry is not None and entry.status in _AWAY]
+        found[service] = view.count_for_guard(service, names)
     return found
 
 

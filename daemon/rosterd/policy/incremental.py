@@ -18,9 +18,9 @@ from dataclasses import dataclass, replace
 from itertools import chain
 
 from rosterd.members.table import Matching, Table, alive_address, changed_names
-from rosterd.model import Address, Backend, Member, Quarantined, Server, ServerKey, Status
+from rosterd.model import Address, Backend, Quarantined, Server, ServerKey, Status
 from rosterd.model.layered import changed_keys
-from rosterd.policy.candidates import InUse, NeedsFullDecision, OtherServers, Ports, matching_members
+from rosterd.policy.candidates import InUse, NeedsFullDecision, OtherServers, Ports, matching_members, wanted_names
 from rosterd.policy.decision import Decision
 from rosterd.policy.exclusions import SERVICE_FULL, Category, Exclusion
 from rosterd.policy.hold import Held, isolation, next_end
@@ -177,7 +177,9 @@ def _ended_holds(
     is_same_time = decision.review_at is None or now < decision.review_at
     if not is_same_time or bool(decision.guard) != guarded or before.agent_answers != view.agent_answers:
         return [(hold.service, hold.name) for hold in decision.held]
-    found = [(service, name) for service, holds in decision.holds.items() for name in changed if name in holds]
+    holding = [backend for backend in decision.backends if backend.service in decision.holds] if decision.held else []
+    of_changed = ((each.service, name) for each in holding for member in changed for name in each.names_of(member))
+    found = [(service, name) for service, name in of_changed if name in decision.holds[service]]
     healths = changed_keys(before.answering, view.answering)
     return [*found, *((service, name) for service, name in healths if name in decision.holds.get(service, ()))]
 
@@ -204,17 +206,13 @@ def _held_after(
 
 
 def _matches(past: Past, table: Table, ports: Ports, view: PolicyInput, changed: Iterable[str]) -> Iterator[ServerKey]:
-    """Yield the members that have changed or flap, with each service that their tags match, before or after."""
+    """Yield the servers that the members which have changed or flap ask for, before or after."""
     names = {*changed}.union(
         *(each for seen in (past.view, view) for each in (seen.damped_until, seen.strictly_damped_until))
     )
     for name in names:
-        before = None
-        for entries in (past.table.entries, table.entries):
-            entry = entries.get(name)
-            if entry is not None and entry.subject is not before and isinstance(entry.subject, Member):
-                before = entry.subject
-                yield from ((service.name, name) for service in ports.matching.services_of(before.tags))
+        yield from wanted_names(past.table.entries.get(name), past.ports)
+        yield from wanted_names(table.entries.get(name), ports)
 
 
 def _decide_service(

@@ -7,9 +7,19 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Address, IPv6Address
 from itertools import repeat
+from operator import itemgetter
 from typing import Final, TypeAlias
 
-from rosterd.model import Address, AdminState, Endpoint, Running, RunningServer, Server, ServerKey
+from rosterd.model import (
+    Address,
+    AdminState,
+    Endpoint,
+    Running,
+    RunningServer,
+    Server,
+    ServerKey,
+    members_of,
+)
 from rosterd.model.layered import changed_keys, plain, with_changes
 from rosterd.settings import ServiceSettings
 
@@ -167,11 +177,11 @@ class PolicyInput:
         return self.answered is not None and (service, name) in self.answered
 
     def count_for_guard(self, service: str, names: Iterable[str]) -> int:
-        """Count those that ever passed a check: the failure of any other is no sign of isolation."""
-        if self.answered is None:
-            return sum(1 for _ in names)
-        answered = plain(self.answered) if isinstance(self.answered, Mapping) else self.answered
-        return sum(map(answered.__contains__, zip(repeat(service), names)))  # thousands, so without a loop of Python
+        """Count the machines of which a server ever passed a check: any other's failure is no sign of isolation."""
+        if self.answered is not None:
+            answered = plain(self.answered) if isinstance(self.answered, Mapping) else self.answered
+            names = map(itemgetter(1), filter(answered.__contains__, zip(repeat(service), names)))
+        return len(members_of(names))
 
     def has_never_passed(self, service: str, name: str) -> bool:
         """Return whether the server's check fails and is known never to have passed."""

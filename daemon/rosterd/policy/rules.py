@@ -10,7 +10,7 @@ from typing import Final
 
 from rosterd.members.table import Table
 from rosterd.members.validation import effective_address
-from rosterd.model import Address, AdminState, Entry, Member, Server, ServerKey, Status
+from rosterd.model import Address, AdminState, Entry, Member, Server, ServerKey, Status, member_of
 from rosterd.policy.candidates import (
     NO_OTHERS,
     Candidate,
@@ -53,7 +53,7 @@ def admitted(
     inside: list[Candidate] = []
     outside: list[Candidate] = []
     for each in wanted:
-        if each.hold is not None or each.server.name not in view.damped_until:
+        if each.hold is not None or member_of(each.server.name) not in view.damped_until:
             inside.append(each)
         elif kept := _kept(each.server, served.get(each.server.name)):
             inside.append(each if kept == each.server else replace(each, server=kept))
@@ -63,10 +63,10 @@ def admitted(
     ends = view.damped_until
     if not others.may_answer and not any(view.answering.get(key, True) and key not in view.overrides for key in keys):
         ends = {**view.damped_until, **view.strictly_damped_until}
-        inside += (each for each in outside if each.server.name not in view.strictly_damped_until)
+        inside += (each for each in outside if member_of(each.server.name) not in view.strictly_damped_until)
     lines = {each.server.name: each.server for each in inside}
     damped = [each.server.name for each in wanted if lines.get(each.server.name) != each.server]
-    return inside, [Exclusion.flapping(service, name, ends[name]) for name in damped]
+    return inside, [Exclusion.flapping(service, name, ends[member_of(name)]) for name in damped]
 
 
 def _kept(server: Server, line: Server | None) -> Server | None:
@@ -138,7 +138,7 @@ class AddressRules:
         if server.name in self.names_of_template:
             remedy = "rename one of the two, or delete its line"
             return NAME_IN_TEMPLATE, f"the template has a server of its own by this name: {remedy}"
-        if server.name in self.refused_names:
+        if member_of(server.name) in self.refused_names:
             return DECLARATION_REFUSED, "what it declares is refused"
         address, port = server.address, server.port
         target = effective_address(address)
@@ -151,7 +151,8 @@ class AddressRules:
         return self._check_network(address, target)
 
     def _may_be_local(self, server: Server) -> bool:
-        record = self.entries[server.name].record  # an inherited server has none, and has passed this rule before
+        # An inherited server has no record, and has passed this rule before.
+        record = self.entries[member_of(server.name)].record
         return server.port in self.allowed_ports or (server.port in HOST_PORTS and (not record or record.is_listed))
 
     def _check_network(self, address: Address, target: Address) -> tuple[Kind, str] | None:
@@ -236,11 +237,11 @@ def without_replaced(
     kept, losers = list[Candidate](), list[Exclusion]()
     for candidate in wanted:
         server = candidate.server
-        old = table.entries[server.name]
+        old = table.entries[member_of(server.name)]
         if old.record is not None and old.record.is_listed:
             kept.append(candidate)  # containers share their host's address, and no two get one port
             continue
-        neighbours = (table.entries[name] for name in table.alive_at.get(server.address, ()) if name != server.name)
+        neighbours = (table.entries[name] for name in table.alive_at.get(server.address, ()) if name != old.name)
         successor = min((new.name for new in neighbours if _replaces(new, old, service, server, ports)), default=None)
         if successor is None:
             kept.append(candidate)
@@ -257,10 +258,11 @@ def _replaces(new: Entry, old: Entry, service: ServiceSettings, server: Server, 
     has_its_agent = is_later and bool(new.record and old.record and new.record.port == old.record.port)
     if not isinstance(member, Member) or not (is_gone or has_its_agent):
         return False
-    claims = {each.name: ports.port_of(member, each) for each in ports.matching.services_of(member.tags)}
-    if claims.get(service.name) == server.port:
+    claims = {each.name: ports.servers_of(member, each).values() for each in ports.matching.services_of(member.tags)}
+    if server.port in claims.get(service.name, ()):
         return False  # `one_per_endpoint` decides between the two
-    return (is_gone and server.port in claims.values()) or (has_its_agent and service.name not in claims)
+    has_its_port = any(server.port in each for each in claims.values())
+    return (is_gone and has_its_port) or (has_its_agent and service.name not in claims)
 
 
 def have_unique_endpoints(servers: Collection[Server]) -> bool:
@@ -319,7 +321,7 @@ class Maximum:
 
     def _rank(self, candidate: Candidate) -> tuple[int, float, str]:
         name = candidate.server.name
-        return self._rank_of_server(candidate.server), self.entries[name].since, name
+        return self._rank_of_server(candidate.server), self.entries[member_of(name)].since, name
 
     def _rank_of_server(self, server: Server) -> int:
         if server.name in self.served:
@@ -341,7 +343,7 @@ class Maximum:
 #   no wanted member it is removed: an operator may shut a service down.
 # - One query can drain many nodes, so the last server that a tag drains keeps its traffic while it is healthy and no
 #   other server is. A tag that sets maintenance always takes effect. In this rule alone, a server of the template
-#   counts too, unless it leads to the same endpoint.
+#   counts too, unless it leads to the same endpoint. A machine with a range keeps all of its servers.
 #
 # Unknown health counts in favour of keeping: as failing for the other servers, as passing for the one in question.
 
@@ -363,15 +365,20 @@ class Minimum:
         wanted = (each for each in candidates if not each.is_spare and self._takes_traffic(each))
         if self.min_servers == 0 or self.others.answering or any(self._is_healthy(each) for each in wanted):
             return candidates
-        drained = [each for each in candidates if each.as_last and self._is_automatic(each) and not self._is_down(each)]
-        last = min(drained, key=lambda each: (not self._is_healthy(each), each.server.name), default=None)
-        if last is None or self._has_static_successor(last.server):
+        drained = [each for each in candidates if each.as_last and self._is_automatic(each)]
+        may_answer = (each for each in drained if not self._is_down(each))
+        last = min(may_answer, key=lambda each: (not self._is_healthy(each), each.server.name), default=None)
+        if last is None:
             return candidates
-        return [each.as_last if each is last and each.as_last else each for each in candidates]
+        machine = member_of(last.server.name)
+        kept = {each.server.name: each.server for each in drained if member_of(each.server.name) == machine}
+        if self._has_static_successor(kept.values()):
+            return candidates
+        return [each.as_last if each.server.name in kept and each.as_last else each for each in candidates]
 
-    def _has_static_successor(self, server: Server) -> bool:
-        endpoints = self.view.serving_static.get(self.service, {}).values()
-        return any(each is None or (effective_address(each[0]), each[1]) != _endpoint(server) for each in endpoints)
+    def _has_static_successor(self, servers: Iterable[Server]) -> bool:
+        endpoints, own = self.view.serving_static.get(self.service, {}).values(), set(map(_endpoint, servers))
+        return any(each is None or (effective_address(each[0]), each[1]) not in own for each in endpoints)
 
     def _needed(self, spares: Sequence[Candidate], candidates: Sequence[Candidate]) -> set[str]:
         spares = [each for each in spares if self._takes_traffic(each)]
@@ -485,14 +492,13 @@ class Rules:
     def apply(
         self, service: ServiceSettings, names: Iterable[str], others: OtherServers = NO_OTHERS
     ) -> ServiceDecision:
-        """Decide about the members with these names.
+        """Decide about the servers with these names.
 
         `others` are the service's remaining servers, which stay as they are. Raises `NeedsFullDecision` if they cannot.
         """
         name, view, served = service.name, self.view, self.view.served.get(service.name, {})
         holding = HoldRules(name, view, self.limits, self.now, guarded=self.guarded)
-        entries = (self.table.entries[each] for each in names if each in self.table.entries)
-        found = candidates(entries, service, served, holding, self.ports)
+        found = candidates(names, self.table.entries, service, holding, self.ports)
         wanted, replaced = without_replaced(service, found, self.table, self.ports)
         allowed, barred = split_barred(name, wanted, AddressRules.of(name, view, self.limits, self.table).check)
         spares = [each for each in allowed if each.is_spare]
@@ -535,7 +541,7 @@ class Rules:
         return len(list(islice((each for each in names if view.answering.get((name, each))), enough)))
 
     def _wants_traffic(self, service: str, name: str) -> bool:
-        entry = self.table.entries.get(name)
+        entry = self.table.entry_of(name)
         if entry is None or entry.status is not Status.ALIVE or not isinstance(entry.subject, Member):
             return False
         is_ready = entry.subject.tags_for(service).state is AdminState.READY

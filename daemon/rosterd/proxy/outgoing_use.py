@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Container, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -31,7 +31,7 @@ def master_of(outgoing: Outgoing) -> Master:
 
 
 async def read_outgoing(
-    state: Path, names: Collection[str], services: Collection[str], further: Further
+    state: Path, names: Container[str], services: Collection[str], further: Further
 ) -> Sequence[OutgoingUse]:
     """Ask each outgoing container what `read_workers` asks."""
 

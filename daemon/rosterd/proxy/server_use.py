@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Container, Iterator
 from dataclasses import dataclass, replace
 from typing import Protocol
 
@@ -76,7 +76,7 @@ class Further(Protocol):
 
 async def read_workers(
     master: Master,
-    names: Collection[str],
+    names: Container[str],
     services: Collection[str],
     further: Further | None = None,
     *,
@@ -115,7 +115,7 @@ async def close_sessions(master: Master, worker: WorkerUse, servers: Collection[
         await master.socket.ask(by_master(";".join(commands[first : first + MAX_COMMANDS]), worker.pid))
 
 
-def _meant(answer: str, names: Collection[str], further: Further | None) -> Iterator[ServerStat]:
+def _meant(answer: str, names: Container[str], further: Further | None) -> Iterator[ServerStat]:
     address = further.address if further else None
     column = "" if address is None else f",[{address}]:" if address.version == 6 else f",{address}:"
     for server in _servers(answer, names, column):
@@ -125,7 +125,7 @@ def _meant(answer: str, names: Collection[str], further: Further | None) -> Iter
             yield server
 
 
-def _servers(answer: str, names: Collection[str], address_column: str) -> Iterator[ServerStat]:
+def _servers(answer: str, names: Container[str], address_column: str) -> Iterator[ServerStat]:
     """Yield the servers that have one of these names, or whose row has this start of an address."""
 
     def is_meant(line: str) -> bool:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cached_property, partial
+from itertools import chain
 
 import structlog
 
@@ -17,7 +18,7 @@ from rosterd.config.revision import ConfigRevision, template_servers_in
 from rosterd.config.rollout import EditRollout
 from rosterd.errors import TemplateError
 from rosterd.members.table import Table
-from rosterd.model import Address, AdminState, Backend, Change, Desired, Running, ServerKey
+from rosterd.model import Address, AdminState, Backend, Change, Desired, Running, ServerKey, members_of
 from rosterd.model.fingerprint import Generation, of_desired
 from rosterd.policy import Decision, Held, PolicyInput, ServersByBackend, TemplateServers, end_of, inherited_lines
 from rosterd.policy.check_interval import Pacer
@@ -49,14 +50,19 @@ class _Failure:
         return (self.revision, self.backends) == (revision, backends)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class _ServedNames:
-    """The names of all servers that are served, in any service."""
+    """The names of the members that have a server, in any service."""
 
     lines: ServersByBackend
 
     def __contains__(self, name: object) -> bool:
-        return any(name in servers for servers in self.lines.values())
+        return any(name in servers for servers in self.lines.values()) or name in self._members
+
+    @cached_property
+    def _members(self) -> frozenset[str]:
+        """This visits all servers, which a served member without a range does not need."""
+        return members_of(chain.from_iterable(self.lines.values()))
 
 
 class Decider:

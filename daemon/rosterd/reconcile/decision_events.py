@@ -13,7 +13,7 @@ import structlog
 
 from rosterd.hold_reasons import REASONS
 from rosterd.members.table import Table
-from rosterd.model import AdminState, Backend, Member, ServerKey
+from rosterd.model import AdminState, Backend, Member, ServerKey, members_of
 from rosterd.model.layered import between_common_ends
 from rosterd.policy import NO_DECISION, Category, Decision, Exclusion, Held
 from rosterd.reconcile.state import Reachability
@@ -87,7 +87,7 @@ def log_stray_states(old: Decision | None, new: Decision, table: Table) -> None:
     services = new.lines.keys()
     if old is not None and old.lines.keys() <= services:
         return
-    served = {name for servers in new.lines.values() for name in servers}
+    served = members_of(name for servers in new.lines.values() for name in servers)
     members = (entry.subject for name, entry in table.entries.items() if name in served)
     stray = {each.node: tags for each in members if isinstance(each, Member) and (tags := each.stray_states(services))}
     if stray:

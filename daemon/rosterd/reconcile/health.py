@@ -26,6 +26,7 @@ from rosterd.model import (
     RunningServer,
     Server,
     ServerKey,
+    member_of,
 )
 from rosterd.model.layered import changed_keys, with_changes
 from rosterd.model.running import CheckFailure
@@ -99,7 +100,7 @@ class CheckDetails:
 
     def other_check(self, service: str, server: str) -> str:
         """Return the remedy if the default check fails on an application that works."""
-        entry = self.members.get(server)
+        entry = self.members.get(member_of(server))
         if service in self.declared and entry and isinstance(entry.subject, Member) and REGISTRAR in entry.subject.tags:
             return "set the label rosterd.check=/PATH, or rosterd.check.type=connect"
         return 'set check.path, or check.type = "connect"'

@@ -11,8 +11,10 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from rosterd.members.table import Table
-from rosterd.model import Address, AdminState, Running, ServerKey, Status
+from rosterd.model import Address, AdminState, Running, ServerKey, Status, member_of, port_name
 from rosterd.policy import ServersByBackend
+from rosterd.policy.candidates import Ports, wanted_names
+from rosterd_node.tags import MAX_PORTS
 
 MAX_AWAY: Final = 1000
 """Maximum number of notes for members without a server. Beyond it, the oldest ones end."""
@@ -27,6 +29,8 @@ class ManualNote:
     node: str
     is_pending: bool = False
     """True while HAProxy does not hold the state: from the removal of the server until it shows the state again."""
+    is_of_machine: bool = True
+    """False if another port of the machine is in the service without a manual state."""
 
 
 class ManualNotes:
@@ -48,6 +52,21 @@ class ManualNotes:
         """End the pending notes that must not enter the next decision."""
         self._end([key for key in self.pending if _is_enabled(key, running) or _has_moved(key, self.all[key], table)])
 
+    def follow_ranges(self, table: Table, ports: Ports, lines: ServersByBackend) -> None:
+        """Give the new ports of a machine that is out its state, and end the notes of ports that it has given up."""
+        added: dict[ServerKey, ManualNote] = {}
+        given_up: list[ServerKey] = []
+        for (service, member), notes in _by_machine(self.all).items():
+            entry = table.entries.get(member)
+            is_alive = entry is not None and entry.status is Status.ALIVE
+            wanted = [key for key in wanted_names(entry, ports) if key[0] == service] if is_alive else []
+            given_up += (key for key in notes if wanted and key not in wanted and _is_away(key, lines))
+            if all(note.is_of_machine for note in notes.values()):
+                new = (key for key in wanted if key not in notes and _is_away(key, lines))
+                added |= dict.fromkeys(new, replace(next(iter(notes.values())), is_pending=True))
+        self._set({**self.all, **added})
+        self._end(given_up)
+
     def follow(self, states: Mapping[ServerKey, AdminState], lines: ServersByBackend, table: Table) -> None:
         """Update the notes after a decision for these `lines`; `states` are the manual states that HAProxy holds."""
         if not (states or self.all or self._ended):
@@ -61,7 +80,7 @@ class ManualNotes:
                 notes[key] = note
         for key in [key for key in notes if _is_away(key, lines)][:-MAX_AWAY]:
             del notes[key]
-        self._set(notes)
+        self._set(_with_extent(notes, lines))
 
     def add(self, key: ServerKey, state: AdminState, table: Table) -> None:
         """Note a state that was found only while its server was being removed."""
@@ -70,7 +89,7 @@ class ManualNotes:
 
     def end(self, name: str, services: Collection[str] = ()) -> bool:
         """End the pending notes of a member or node, in these services or in all. Returns whether it had any."""
-        of_node = (key for key in self.pending if name in (key[1], self.all[key].node))
+        of_node = (key for key in self.pending if name in (member_of(key[1]), self.all[key].node))
         keys = [key for key in of_node if not services or key[0] in services]
         self._end(keys)
         return bool(keys)
@@ -94,6 +113,29 @@ class ManualNotes:
             self.on_change()
 
 
+def _by_machine(notes: Mapping[ServerKey, ManualNote]) -> Mapping[tuple[str, str], Mapping[ServerKey, ManualNote]]:
+    """Group the notes by service and member."""
+    found: dict[tuple[str, str], dict[ServerKey, ManualNote]] = {}
+    for (service, name), note in notes.items():
+        found.setdefault((service, member_of(name)), {})[service, name] = note
+    return found
+
+
+def _with_extent(notes: Mapping[ServerKey, ManualNote], lines: ServersByBackend) -> Mapping[ServerKey, ManualNote]:
+    """Mark the notes that cover all servers of their machine. While a server is away, its mark stays."""
+    marked = dict(notes)
+    for (service, member), own in _by_machine(notes).items():
+        servers = lines[service]
+        present = [key for key in own if key[1] != member and key[1] in servers]
+        if not present:
+            continue
+        port = servers[present[0][1]].port
+        near = (port_name(member, each) for each in range(port - MAX_PORTS, port + MAX_PORTS))
+        is_whole = all((service, name) in own for name in near if name in servers)
+        marked |= {key: replace(own[key], is_of_machine=is_whole) for key in present}
+    return marked
+
+
 def _next_note(
     key: ServerKey, note: ManualNote | None, state: AdminState | None, lines: ServersByBackend, table: Table
 ) -> ManualNote | None:
@@ -112,12 +154,12 @@ def _next_note(
 
 def _new_note(key: ServerKey, state: AdminState, address: Address | None, table: Table) -> ManualNote | None:
     """Return None for a server without a member, and for a Docker host's container, whose name a deploy ends."""
-    entry = table.entries.get(key[1])
+    entry = table.entry_of(key[1])
     if entry is None or (entry.record is not None and entry.record.is_listed):
         return None
     if address is None and entry.subject is not None:
         address = entry.subject.address
-    return None if address is None else ManualNote(state, address, entry.node)
+    return None if address is None else ManualNote(state, address, entry.node, is_of_machine=key[1] == entry.name)
 
 
 def _is_away(key: ServerKey, lines: ServersByBackend) -> bool:
@@ -132,7 +174,7 @@ def _is_enabled(key: ServerKey, running: Running | None) -> bool:
 
 def _has_moved(key: ServerKey, note: ManualNote, table: Table) -> bool:
     """True if the member is back at another address, or its node at the same address under another Serf name."""
-    entry = table.entries.get(key[1])
+    entry = table.entry_of(key[1])
     if entry is not None and entry.status is Status.ALIVE and entry.subject is not None:
         return entry.subject.address not in (None, note.address)
     return any(table.entries[name].node == note.node for name in table.alive_at.get(note.address, ()))

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import structlog
 
+from rosterd.config.revision import ConfigRevision
 from rosterd.errors import ProxyError, SerfError
 from rosterd.model import (
     Action,
@@ -28,6 +29,7 @@ from rosterd.model import (
 )
 from rosterd.model.layered import changed_keys
 from rosterd.model.running import CheckFailure
+from rosterd.policy import ServersByBackend
 from rosterd.proxy.reload import Master
 from rosterd.proxy.runtime_api.stats import MAX_STAT_QUERIES, status_question, statuses_in
 from rosterd.proxy.runtime_api.worker import MAX_ASKED, PartialQuery, observation_of
@@ -36,7 +38,6 @@ from rosterd.reconcile.journal import Journal
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.planning.transitions import Transitions
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership, Silence
-from rosterd.settings import Settings
 from rosterd.system.event_loop import LongSteps, next_time
 from rosterd.telemetry.metrics import Metrics
 from rosterd.telemetry.trace import Word
@@ -326,13 +327,14 @@ class Observer:
         elif self._haproxy.running is not None:
             manual.restore_only(outcome.desired.keys)
 
-    def review_notes(self, settings: Settings) -> None:
-        """End the notes that the members, HAProxy or these settings have outdated."""
+    def review_notes(self, revision: ConfigRevision, lines: ServersByBackend) -> None:
+        """End the notes that the members, HAProxy or the settings have outdated, and add those of new ports."""
         notes = self._haproxy.manual.notes
-        if not settings.policy.stable_addresses:
+        if not revision.settings.policy.stable_addresses:
             notes.clear()
-        elif notes.pending:
+        elif notes.all:
             notes.end_outdated(self._membership.table, self._haproxy.running)
+            notes.follow_ranges(self._membership.table, revision.ports, lines)
 
     def note_late_overrides(self, done: Sequence[Action], before: Running, after: Running) -> None:
         """Note the maintenance that an operator has set since the last poll, on a server that `done` began to remove.

@@ -14,7 +14,7 @@ from contextlib import suppress
 import structlog
 
 from rosterd.errors import ProxyError
-from rosterd.model import Entry, Running, Status
+from rosterd.model import Entry, Running, Status, member_of, members_of
 from rosterd.proxy.reload import Master
 from rosterd.proxy.runtime_api.master import SHOW_SESSIONS, Session, by_master, sessions_in
 from rosterd.proxy.runtime_api.stats import SHOW_SERVICES, figures_in
@@ -34,7 +34,7 @@ def gone_members(entries: Iterable[Entry], running: Running | None, before: floa
     if running is None:
         return frozenset()
     names = (each.name for each in entries if each.status is not Status.ALIVE and each.since <= before)
-    return frozenset(name for name in names if not any(name in each for each in running.backends.values()))
+    return frozenset(names).difference(*map(members_of, running.backends.values()))
 
 
 class OldWorkers:
@@ -90,7 +90,7 @@ class OldWorkers:
                 if over := {service for service, stop_s in stops.items() if now >= since + stop_s}:
                     await self._close_services(pid, over)
                 if not gone <= self._cleared[pid]:
-                    await self._close(pid, lambda session: session.server in gone)
+                    await self._close(pid, lambda session: member_of(session.server) in gone)
                 self._cleared[pid] = gone
 
     async def _close_services(self, pid: int, services: set[str]) -> None:

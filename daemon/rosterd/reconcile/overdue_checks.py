@@ -116,7 +116,7 @@ class OverdueChecks:
         self.changed()
 
     def _has_failed(self, name: str) -> bool:
-        entry = self.membership.table.entries.get(name)
+        entry = self.membership.table.entry_of(name)
         return entry is not None and entry.status is Status.FAILED
 
 

@@ -299,7 +299,7 @@ class Reconciler:
         if await self._update_services(now):
             self._journal.members_changed(await self.decider.take_members(now))  # tags for a new service count now
         with self._logging_overrides():
-            self.observer.review_notes(self.rollout.last_good_or_candidate.settings)
+            self.observer.review_notes(self.rollout.last_good_or_candidate, self.decider.served)
         self._steer(now)
         # Only a running HAProxy can try a candidate. One that is about to start gets what is known to work.
         revision = self.rollout.in_force(now) if self.haproxy.running else self.rollout.last_good_or_candidate

@@ -120,6 +120,7 @@ class Weighting:
                 zone=tags.get(service.prefer or "", ""),
                 zone_order=self.zone_watch.priorities_for(service),
                 outliers=self.outliers.ejected_in(service),
+                ports=outcome.revision.ports,
             )
 
     def _watch(self, found: Mapping[str, Weights], now: float) -> None:

@@ -40,7 +40,7 @@ from rosterd.settings import PolicySettings
 from rosterd.values import STORED
 from rosterd_node.hosts.listing import HOST, RETIRED
 from rosterd_node.sites import names_in
-from rosterd_node.tags import HEALTH, NUMBER, is_unhealthy
+from rosterd_node.tags import HEALTH, NUMBER, PORT_COUNT, REGISTRAR, is_unhealthy
 
 HARMLESS_OF_SERVICE: Final = marked(DivisibleService, PUBLIC)
 
@@ -151,6 +151,8 @@ class _Anonymizer:
         return self._aliases[word].setdefault(text, "")
 
     def _name(self, name: str) -> str:
+        if of_range := re.fullmatch(r"([^:]+)(:[0-9]{1,5})", name):
+            return self._name(of_range[1]) + of_range[2]
         return name if name in RESERVED_NAMES or not name else self._alias("node", name)
 
     def _service(self, name: str) -> str:
@@ -241,6 +243,8 @@ class _Anonymizer:
         kept = dict(self._tag(tag, value) for tag, value in tags.items() if tag in self._matched or self._kind(tag))
         if self._strangers:
             kept |= self._names(names_in(tags))
+        if REGISTRAR in tags and any(tag.startswith(PORT_COUNT) for tag in kept):
+            kept[REGISTRAR] = "true"  # so that the count stays without effect
         if RETIRED in tags:
             kept[RETIRED] = "true"
         if is_unhealthy(tags):
@@ -254,7 +258,7 @@ class _Anonymizer:
     def _kind(self, tag: str) -> str:
         """Return what a tag means to rosterd, also if it is for one service; empty if it means nothing."""
         kind, dot, service = tag.partition(".")
-        is_known = kind in {"port", "weight", "state"} and (not dot or service in self._service_names)
+        is_known = kind in {"port", PORT_COUNT, "weight", "state"} and (not dot or service in self._service_names)
         return kind if is_known or tag == "node" else ""
 
     def _tag(self, tag: str, value: str) -> tuple[str, str]:

@@ -20,7 +20,7 @@ from rosterd.errors import NodeUnknown
 from rosterd.escaping import printable
 from rosterd.members.hosts import host_of, hosts_in, is_meant
 from rosterd.members.validation import NAME, stripped_tags, valid_node
-from rosterd.model import AdminState, MemberRecord
+from rosterd.model import AdminState, MemberRecord, member_of
 
 SHOWN: Final = 20
 """Maximum number of names that the error for an unknown name lists."""
@@ -111,11 +111,21 @@ def find(nodes: Sequence[Node], wanted: Iterable[str]) -> tuple[Node, ...]:
             problems.append(
                 "; ".join(f"{node} is {node.status}, and only an alive node can set its state" for node in meant)
             )
+        elif any(member_of(name) in (node.name, node.node) for node in nodes):
+            problems.append(one_port_refusal(name))
         else:
             problems.append(f"there is no node {name!r}; alive are: {_listed(nodes)}")
     if problems:
         raise NodeUnknown("\n".join(problems))
     return tuple(found.values())
+
+
+def one_port_refusal(name: str) -> str:
+    """Return the error for a command that was given one server of a range."""
+    return (
+        f"{name!r} names one port, and the command takes a machine with all of its ports: give {member_of(name)}, "
+        "or use `set server` on HAProxy's socket"
+    )
 
 
 def spelled_out(nodes: Sequence[Node], wanted: Iterable[str]) -> list[str]:

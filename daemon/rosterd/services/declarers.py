@@ -11,7 +11,8 @@ from typing import NamedTuple
 
 from rosterd.members.hosts import place_of
 from rosterd.members.table import EMPTY, Table, changed_names
-from rosterd.model import Entry, Member, Server, Status
+from rosterd.model import Entry, Member, Server, Status, members_of
+from rosterd.model.layered import changed_keys
 from rosterd.services.routes import Route
 from rosterd.values import as_clients_send
 from rosterd_node.declaration import Declaration, DeclarationError, parse
@@ -79,17 +80,26 @@ class Declarers:
         self._parts: Mapping[str, str] = {}
         self._table = EMPTY
         self._served: Mapping[str, Mapping[str, Server]] = {}
+        self._serving: dict[str, frozenset[str]] = {}
+        """The cache of `_members_in`."""
+
+    def _members_in(self, service: str) -> frozenset[str]:
+        """Return the members that have a server in a service."""
+        if service not in self._served:
+            return frozenset()
+        if service not in self._serving:
+            self._serving[service] = members_of(self._served[service])
+        return self._serving[service]
 
     def members_with(self, offer: Offer) -> tuple[str, ...]:
         return tuple(sorted(name for name, each in self._offers.get(offer.role, {}).items() if each.offer == offer))
 
     def with_server(self, role: str, members: Iterable[str]) -> frozenset[str]:
-        lines = self._served.get(role, {})
-        return frozenset(name for name in members if name in lines)
+        return self._members_in(role).intersection(members)
 
     def unknown_servers(self, role: str) -> tuple[str, ...]:
         """Return the servers of a role whose members' tags are not known."""
-        entries, others = self._table.entries, self._served.get(role, {}).keys() - self._offers.get(role, {}).keys()
+        entries, others = self._table.entries, self._members_in(role).difference(self._offers.get(role, ()))
         known = {name for name in others if name in entries and isinstance(entries[name].subject, Member)}
         return tuple(sorted(others - known))
 
@@ -109,12 +119,14 @@ class Declarers:
         for service in served.keys() | self._served.keys() if changed or served is not self._served else ():
             lines = served.get(service, {})
             counts = service in declared or service in self.demands
-            if counts and (lines is not self._served.get(service) or not lines.keys().isdisjoint(changed)):
+            if counts and (lines is not self._served.get(service) or not self._members_in(service).isdisjoint(changed)):
                 roles.add(service)
         known_parts = {**self._parts, **(parts or {})}
         roles.update(self._parts.keys() ^ (parts or {}).keys())
         roles.update([role for part, role in known_parts.items() if part in roles])
         roles.update([part for part, role in known_parts.items() if role in roles])
+        for service in changed_keys(self._served, served):
+            self._serving.pop(service, None)
         self._table, self._served, self._parts = table, served, parts or {}
         found = {role: self._demand_of(role) for role in roles}
         if any(demand != self.demands.get(role, NO_DEMAND) for role, demand in found.items()):
@@ -134,7 +146,7 @@ class Declarers:
     def _demand_of(self, role: str) -> Demand:
         self._drop_departed(role)
         origins = frozenset(self._offers.get(role, {}).values())
-        lines, members = self._served.get(role, {}), self._offers.get(self._parts.get(role, role), {})
+        lines, members = self._members_in(role), self._offers.get(self._parts.get(role, role), {})
         served: set[Offer | None] = {members[name].offer for name in lines if name in members}
         if self.unknown_servers(role):
             served.add(None)
@@ -143,7 +155,7 @@ class Declarers:
     def _drop_departed(self, role: str) -> None:
         services = [role, *(part for part, of in self._parts.items() if of == role)]
         entries, offers = self._table.entries, self._offers.pop(role, {})
-        for name in offers.keys() - {name for service in services for name in self._served.get(service, ())}:
+        for name in offers.keys() - {name for service in services for name in self._members_in(service)}:
             if entries[name].status is not Status.ALIVE:
                 del offers[name]
                 self._roles[name].remove(role)

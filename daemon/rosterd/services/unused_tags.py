@@ -14,11 +14,12 @@ from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
 
 from rosterd.members.table import EMPTY, Matching, Table, changed_names
-from rosterd.model import Entry, Member, Server, ServerKey, Status
+from rosterd.model import Entry, Member, Server, ServerKey, Status, members_of
 from rosterd.services.keys import listed
 from rosterd.services.spec import ServiceSettings
 from rosterd.services.table import ServiceError
 from rosterd_node import declaration
+from rosterd_node.hosts.listing import HOST
 from rosterd_node.sites import service_of, split_tag, tags_by_site
 from rosterd_node.tag_names import (
     ALLOW,
@@ -35,15 +36,15 @@ from rosterd_node.tag_names import (
     right_label,
     suggests_login,
 )
-from rosterd_node.tags import BALANCER, LISTS, MISSPELT, REGISTRAR, quoted
+from rosterd_node.tags import BALANCER, LISTS, MISSPELT, PORT_COUNT, REGISTRAR, quoted
 
-_OF_MEMBER: Final = ("role", "port", "weight", "state")
+_OF_MEMBER: Final = ("role", "port", PORT_COUNT, "weight", "state")
 _TAGS: Final = (*_OF_MEMBER, *declaration.TAGS)
 _KEYS: Final = tuple(key for key in ServiceSettings.model_fields if key not in _TAGS)
 _COMMON_WORDS: Final = ("name", "mode", "bind", "match", "tags", "balance")
 """Keys whose near misses, such as `model`, are other words."""
 
-_FOR_ONE_SERVICE: Final = ("port.", "weight.", "state.")
+_FOR_ONE_SERVICE: Final = ("port.", f"{PORT_COUNT}.", "weight.", "state.")
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -109,6 +110,7 @@ class _Judge:
         barred = {(each.tag, each.bars) for each in findings}
         yield from (each for each in near_misses if (each.tag, each.bars) not in barred)
         yield from (each for each in findings if each.bars or all(each.tag != miss.tag for miss in near_misses))
+        yield from _unused_counts(tags, services)
 
     def _of_near_misses(self, site: _Site, services: Sequence[ServiceSettings]) -> Iterator[UnusedTag]:
         """Yield a bar for each label that nearly asks for a protection which a service lacks."""
@@ -163,6 +165,8 @@ class _Judge:
                 yield UnusedTag(written, no_effect, f"{name} is a setting, which belongs {place}")
             elif suggests_login(tag) and declaration.declares(site.tags) and site.services:
                 yield from self._of_login_word(site, tag)
+            elif site.prefix and tag == PORT_COUNT:
+                yield UnusedTag(written, no_effect, f"write {PORT_COUNT}.NAME, with the name of the site's service")
             elif site.prefix and tag in _OF_MEMBER and tag != "port":
                 yield UnusedTag(written, no_effect, f"the tag {tag} counts for all sites of the member")
 
@@ -221,6 +225,23 @@ def _bar(tag: str, service: ServiceSettings, remedy: str) -> UnusedTag:
 
 def _authenticates(service: ServiceSettings) -> bool:
     return service.basic_auth_file is not None or service.forward_auth is not None
+
+
+def _unused_counts(tags: Mapping[str, str], services: Sequence[ServiceSettings]) -> Iterator[UnusedTag]:
+    """Yield the counts of ports that give the member no range in any of the services that it matches."""
+    names = {name for each in services for name in (each.name, each.declared_as)}
+    for tag in sorted(filter(_is_count, tags)) if services else ():
+        no_effect, service = f"the tag {quoted(tag)} has no effect", tag.partition(".")[2]
+        if REGISTRAR in tags or HOST in tags:
+            yield UnusedTag(tag, no_effect, "a container has one port in a service, so run several containers")
+        elif service and service not in names:
+            yield UnusedTag(tag, no_effect, f"write the name of one of its services, such as {services[0].name}")
+        elif not service and all(f"port.{each.name}" in tags for each in services):
+            yield UnusedTag(tag, no_effect, f"beside port.{services[0].name}, write {tag}.{services[0].name}")
+
+
+def _is_count(tag: str) -> bool:
+    return tag.partition(".")[0] == PORT_COUNT
 
 
 def _place(service: ServiceSettings) -> str:
@@ -311,7 +332,7 @@ class TagCheck:
         for name in sorted(self._barred):
             is_alive = self._table.entries[name].status is Status.ALIVE
             for each in self._of(name):
-                is_present = is_alive or name in served.get(each.bars, ())
+                is_present = is_alive or name in members_of(served.get(each.bars, ()))
                 if each.bars and is_present and (each.bars, name) not in refused:
                     members.setdefault(each, []).append(name)
         return tuple(
@@ -327,6 +348,11 @@ class TagCheck:
         return () if member is None else tuple(self._judge.unused(member.tags))
 
 
+@lru_cache(maxsize=4096)
+def _may_be_unused(tag: str) -> bool:
+    return bool(_resembled(tag)) or _is_count(tag)
+
+
 def _suspect(entry: Entry | None) -> Member | None:
     """Return the member if one of its tags may be unused."""
     if entry is None or not isinstance(entry.subject, Member) or entry.subject.role == BALANCER:
@@ -335,7 +361,7 @@ def _suspect(entry: Entry | None) -> Member | None:
     has_near_miss = REGISTRAR in tags and any(
         protection_in_label(tag, tags[tag]) or tag.startswith(MISSPELT) for tag in tags
     )
-    return entry.subject if has_near_miss or any(map(_resembled, tags)) else None
+    return entry.subject if has_near_miss or any(map(_may_be_unused, tags)) else None
 
 
 def warnings_by_tag(found: UnusedTags, table: Table) -> Mapping[UnusedTag, Sequence[str]]:

@@ -16,7 +16,7 @@ import structlog
 
 from rosterd.config.rollout import EditRollout
 from rosterd.errors import SerfError
-from rosterd.model import Member, Running
+from rosterd.model import Member, Running, members_of
 from rosterd.model.counters import NOTHING, Reading, Sample
 from rosterd.policy import ServersByBackend
 from rosterd.reconcile.state import HAProxyState, Membership
@@ -132,7 +132,7 @@ class CanaryWatch:
 
     def _members(self, canary: str) -> frozenset[str]:
         entries = self._membership.table.entries
-        subjects = (entries[name].subject for name in self._served().get(canary, ()) if name in entries)
+        subjects = (entries[name].subject for name in members_of(self._served().get(canary, ())) if name in entries)
         return frozenset(version_of(each) for each in subjects if isinstance(each, Member))
 
     def _end_outdated(self, canaries: Mapping[str, ServiceSettings]) -> None:

@@ -14,7 +14,17 @@ from functools import partial
 from typing import Final
 
 from rosterd.members.table import Table
-from rosterd.model import AdminState, Member, ParsedConfig, Running, ServerKey, Status
+from rosterd.model import (
+    AdminState,
+    Member,
+    ParsedConfig,
+    Running,
+    RunningServer,
+    ServerKey,
+    Status,
+    member_of,
+    members_of,
+)
 from rosterd.model.counters import NOTHING, Counters, Reading, Tally, increases, total
 from rosterd.proxy.config_text.steering_lines import why_no_fallback
 from rosterd.proxy.running_requests import RunningRequest
@@ -69,9 +79,9 @@ class Scene:
 
 def members_in(scene: Scene, service: ServiceSettings) -> Iterator[Member]:
     """Yield the members that have a server in a service, or are about to get one."""
-    servers = scene.running.backends.get(service.name, {}) if scene.running else {}
+    served = members_of(scene.running.backends.get(service.name, ()) if scene.running else ())
     for name, entry in scene.table.entries.items():
-        is_present = entry.status is Status.ALIVE or (entry.status is not Status.LEFT and name in servers)
+        is_present = entry.status is Status.ALIVE or (entry.status is not Status.LEFT and name in served)
         if is_present and isinstance(entry.subject, Member) and service.matches(entry.subject.tags):
             yield entry.subject
 
@@ -191,7 +201,7 @@ class DeployWatch:
         """Return what this deploy asks of HAProxy, with these members and this health."""
         self._settings = {each.name: each for each in scene.services if each.name in self.services}
         members = {name: list(members_in(scene, each)) for name, each in self._settings.items()}
-        self.seats = {name: [self._seat(scene, name, each) for each in found] for name, found in members.items()}
+        self.seats = {name: list(self._seats(scene, name, found)) for name, found in members.items()}
         phase = self.switch.phase
         parts: list[Steering] = []
         for name, service in self._settings.items():
@@ -237,12 +247,19 @@ class DeployWatch:
     def _side_of(self, member: Member) -> Side:
         return self.switch.side_of(identity_of(member), self.present_before)
 
-    def _seat(self, scene: Scene, service: str, member: Member) -> Seat:
-        server = scene.running.backends.get(service, {}).get(member.name) if scene.running else None
+    def _seats(self, scene: Scene, service: str, members: Sequence[Member]) -> Iterator[Seat]:
+        """Yield a seat for each server of these members, and for each of them that has none yet."""
+        servers: dict[str, list[RunningServer | None]] = {}
+        for name, server in scene.running.backends.get(service, {}).items() if scene.running else ():
+            servers.setdefault(member_of(name), []).append(server)
+        for member in members:
+            yield from (self._seat(service, member, each) for each in servers.get(member.name, [None]))
+
+    def _seat(self, service: str, member: Member, server: RunningServer | None) -> Seat:
         tags = member.tags_for(service)
         is_overridden = server is not None and server.weight > 0 and server.state is not AdminState.READY
         is_ready = tags.state is AdminState.READY and tags.weight != 0 and not is_overridden
-        return Seat(member.name, self._side_of(member), server, is_ready)
+        return Seat(server.name if server else member.name, self._side_of(member), server, is_ready)
 
     def _has_fragments(self, scene: Scene, service: ServiceSettings) -> bool:
         if service.mode != "http" or scene.config is None:

@@ -33,7 +33,7 @@ async def why_pending_check_fails(report: Report, settings: Settings, name: str)
 
 async def _failure(report: Report, settings: Settings, name: str, service: str, options: Options) -> str:
     present = report.service_table.by_name.get(service)
-    server = report.decided.lines.get(service, {}).get(name)
+    server = next(iter(report.decided.servers_of(service, name)), None)
     is_refused = any(error.bars and name in error.members for error in report.service_table.errors)
     if server is None or is_refused or not isinstance(present, DeclaredService):
         return ""

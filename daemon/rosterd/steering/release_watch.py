@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from rosterd.errors import ProxyError
-from rosterd.model import AdminState, Member, ServerKey
+from rosterd.model import AdminState, Member, ServerKey, member_of
+from rosterd.policy.candidates import Ports
 from rosterd.proxy.config_text.steering_lines import can_split
 from rosterd.reconcile.watches.counter_feed import CounterFeed
 from rosterd.releases import split
@@ -137,7 +138,8 @@ def _weights(scene: Scene, service: ServiceSettings) -> Mapping[str, int]:
         return {}
     servers = scene.running.backends.get(service.name, {})
     ready = (each for each in members_in(scene, service) if each.tags_for(service.name).state is AdminState.READY)
-    found = (servers[each.name] for each in ready if each.name in servers)
+    names = {each.name for each in ready}
+    found = (server for name, server in servers.items() if member_of(name) in names)
     return {each.name: each.weight for each in found if each.serves and each.checked and each.weight > 0}
 
 
@@ -146,11 +148,13 @@ def _servers_of(report: Report, paths: Collection[str]) -> Iterator[ServerKey]:
     asked: dict[str, set[str]] = {}
     for node, *services in (path.split("/") for path in paths):
         asked.setdefault(node, set()).update(services)
+    ports = Ports(report.services)
     for name, entry in report.table.entries.items():
         only = asked.get(name, asked.get(entry.node))
         if only is not None and isinstance(member := entry.subject, Member):
             meant = (each for each in report.services if each.mode == "http" and (not only or each.name in only))
-            yield from ((each.name, name) for each in meant if each.matches(member.tags))
+            for service in (each for each in meant if each.matches(member.tags)):
+                yield from ((service.name, server) for server in ports.servers_of(member, service))
 
 
 def _pools(report: Report, services: Collection[str]) -> Mapping[str, set[str]]:

@@ -25,6 +25,7 @@ from typing import Final, NamedTuple
 
 from rosterd.model import AdminState, Backend, Entry, Member, RunningServer, Server, ServerKey, Status
 from rosterd.model.layered import changed_keys, with_changes
+from rosterd.policy.candidates import Ports
 from rosterd.settings import ServiceSettings
 from rosterd.weights.ejection import Ejection
 from rosterd.weights.panic_mode import Checks, PanicMode, panic_mode_after
@@ -82,6 +83,8 @@ class Facts:
     outliers: Mapping[str, Ejection] = field(default_factory=dict)
     is_unattended: bool = False
     """The daemon stops: nothing may stay that only the daemon could undo."""
+    ports: Ports | None = None
+    """Says how many servers a member adds to the capacity of its zone; one each without it."""
 
 
 class _Kind(NamedTuple):
@@ -198,12 +201,22 @@ def _changes(facts: Facts, last: Weights | None) -> tuple[Weights, frozenset[str
             known = frozenset(last.backend.by_name)
             last = Weights(empty, empty.backend, last.panic_mode, replace(last.ramp, due_at=-inf))
     before = last.facts
+    members = frozenset[str]()
+    if facts.zone and before.ports is not facts.ports:  # a count may belong to another service now
+        members = frozenset(name for name, entry in facts.entries.items() if _has_plain_count(entry))
+    if facts.zone or facts.service.panic_ratio:
+        members |= changed_keys(before.entries, facts.entries)
     return last, known.union(
         changed_keys(before.backend.by_name, facts.backend.by_name),
         changed_keys(before.running, facts.running),
-        changed_keys(before.entries, facts.entries) if facts.zone or facts.service.panic_ratio else (),
+        members,
+        *map(facts.backend.names_of, members),
         changed_keys(before.outliers, facts.outliers),
     )
+
+
+def _has_plain_count(entry: Entry) -> bool:
+    return isinstance(entry.subject, Member) and entry.subject.port_count is not None
 
 
 def _rules_of(facts: Facts) -> tuple[object, ...]:
@@ -243,6 +256,7 @@ def _kind_of(name: str, facts: Facts, panic_mode: PanicMode, ramp: Ramp) -> _Kin
     if isinstance(member, Member) and service.matches(member.tags):
         weight = member.tags_for(service.name, service.declared_as).weight
         zone, capacity = member.tags.get(tag, ""), service.weight if weight is None else weight
+        capacity *= len(facts.ports.servers_of(member, service)) if facts.ports else 1
     if server is None:
         return _Kind(zone, capacity) if capacity else None
     seen, is_ready = facts.running.get(name), server.weight > 0 and server.state is AdminState.READY

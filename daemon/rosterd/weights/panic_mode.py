@@ -14,7 +14,7 @@ from collections.abc import Collection, Container, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
-from rosterd.model import Address, AdminState, Entry, RunningServer, Server, ServerKey, Status
+from rosterd.model import Address, AdminState, Entry, RunningServer, Server, ServerKey, Status, member_of
 from rosterd.model.layered import with_changes
 
 TRIED_FOR_S: Final = 1.5
@@ -130,7 +130,7 @@ def _departures(last: PanicMode, changed: Collection[str], checks: Checks, now: 
 
 def _passes(name: str, checks: Checks, last: PanicMode, departures: Departures, now: float) -> bool | None:
     """Return whether a server passes its check; None if it does not count."""
-    server, seen, entry = checks.servers.get(name), checks.running.get(name), checks.entries.get(name)
+    server, seen, entry = checks.servers.get(name), checks.running.get(name), checks.entries.get(member_of(name))
     if server is None or seen is None or server.weight == 0 or server.state is not AdminState.READY:
         return None
     is_restarted = server.endpoint in departures and now < departures[server.endpoint] + RESTART_S

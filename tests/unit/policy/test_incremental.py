@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.members.table import EMPTY, Table, advance, changed_names
-from rosterd.model import AdminState, MemberRecord, ServerKey
+from rosterd.model import AdminState, MemberRecord, ServerKey, member_of
 from rosterd.policy import Category, Decision, PolicyInput, decide
 from rosterd.policy.candidates import Ports
 from rosterd.policy.incremental import Past, decide_changes
@@ -53,7 +53,11 @@ class Balancer:
         self.now += after_s
         table, _ = advance(self.table, records, self.now, served=served_by(self.decision))
         served = self.decision.lines if self.decision else {}
-        answering = {(service, name): name not in silent for service, lines in served.items() for name in lines}
+        answering = {
+            (service, name): silent.isdisjoint((name, member_of(name)))
+            for service, lines in served.items()
+            for name in lines
+        }
         self.answered |= {key for key, answers in answering.items() if answers}
         self.history = self.history.after(self.view.served, served, LIMITS.max_hold_s, self.now)
         following = replace(
@@ -146,6 +150,20 @@ def test_incremental_decision_for_single_members_equals_the_complete_one(max_ser
     rng = Random(max_servers)  # noqa: S311  a seeded test
     sequences = [FULL_AND_ONE_PLACE, *([random_event(rng) for _ in range(12)] for _ in seeds(80))]
     incremental = sum(run(sequence, max_servers, limits).by_change for sequence in sequences)
+    assert incremental > sum(map(len, sequences)) / 2
+
+
+@pytest.mark.seeded
+@pytest.mark.parametrize("max_servers", [6, 1_000])
+def test_incremental_decision_for_ranges_equals_the_complete_one(max_servers):
+    rng = Random(max_servers)  # noqa: S311  a seeded test
+
+    def with_range(event):
+        counts = {tag: rng.choice("123") for tag in ("port_count", "port_count.few") if rng.random() < 0.5}
+        return replace(event, tags=event.tags | counts, silent=event.silent | {f"{rng.choice(_NAMES)}:81"})
+
+    sequences = [[with_range(random_event(rng)) for _ in range(16)] for _ in seeds(60)]
+    incremental = sum(run(sequence, max_servers, LIMITS).by_change for sequence in sequences)
     assert incremental > sum(map(len, sequences)) / 2
 
 
