@@ -13,7 +13,7 @@ from typing import Final
 import click
 
 _USAGE_LINE: Final = re.compile(r"^  (\S.*?)  +(\S.*)$", re.MULTILINE)
-_NOTES: Final = {
+NOTES: Final = {
     "status": "The verdict also covers the project's workers and databases, unless --on is given without -p.",
     "maint": "--service also takes the name of one of the project's sites in the Compose file.",
     "ready": "--service also takes the name of one of the project's sites in the Compose file.",
@@ -42,8 +42,8 @@ def described(own: click.Command) -> click.Command:
 
     name = str(own.name)
     command = _respelled(app.commands[name], _options_of(own))
-    if name in _NOTES:
-        command.help = f"{command.help}\n\n{_NOTES[name]}"
+    if name in NOTES:
+        command.help = f"{command.help}\n\n{NOTES[name]}"
     return command
 
 
