@@ -44,6 +44,7 @@ nav:
       - A shared address: docs/setups/shared-address.md
       - Examples: examples/README.md
   - Deploy a Compose project:
+      - How rosterctl works: docs/guide/rosterctl.md
       - Sites: docs/guide/sites.md
       - HTTPS: docs/guide/https.md
       - Deploys: docs/guide/deploys.md
@@ -64,7 +65,7 @@ nav:
       - Deploys: docs/reference/deploys.md
       - A plan's checks: docs/reference/checks.md
       - Projects: docs/reference/projects.md
-      - Daily work: docs/reference/daily-work.md
+      - Commands between releases: docs/reference/daily-work.md
       - Routing: docs/reference/routing.md
       - Traffic: docs/reference/traffic.md
       - Certificates: docs/reference/certificates.md

@@ -158,7 +158,7 @@ def take_one(chromium: Browser) -> None:
         webs = [balancer.add_web(name=f"web{number}") for number in (1, 2, 3)]
         with clients(balancer, [("balancer", "/wait/0.02", 20)] * 3):
             time.sleep(HISTORY_S / 2)
-            take(chromium, balancer, "page-one", "3/3 up")
+            take(chromium, balancer, "page-one", "3/3 up", replace(DESK, height=345))
             for web in webs[:2]:
                 web.crash()
             take(chromium, balancer, "page-guard", "isolation guard:")

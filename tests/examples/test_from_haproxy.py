@@ -6,6 +6,7 @@ edits by program.
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -23,6 +24,8 @@ from tests.support.documented import TREE
 PAGE: Final = Page(TREE / "docs" / "setups" / "from-haproxy.md")
 FILES: Final = TREE / "tests" / "fixtures" / "running_haproxy"
 
+CONSUL, FINISHED = "from-consul-template", "the-finished-files"
+NO_STEPS: Final = ("go-back", CONSUL, FINISHED)
 NO_LINE, VALID = "a server has no line", "are valid"
 LOOP: Final = """\
 {% for server in services["NAME"].servers %}
@@ -36,23 +39,47 @@ class Balancer:
     """Settings and template in a folder of their own, without running processes."""
 
     directory: Path
-    services: str
+    settings: str
 
     def check(self, template: str) -> str:
         """Return the output of `rosterd check` for this template."""
-        file, settings = self.directory / "haproxy.cfg.j2", self.directory / "rosterd.toml"
         # `check` names whatever else listens on these ports, as other tests may.
         own_binds = re.sub(r"(?m)^(\s*bind\s+)[*0-9.]*:", rf"\g<1>{free_address()}:", template)
-        file.write_text(own_binds, encoding="utf-8")
+        return CliRunner().invoke(app, ["check", "--settings", self._write(own_binds)]).output
+
+    def render(self, template: str, *tags: Mapping[str, str]) -> str:
+        """Return the configuration for the members web1, web2 and so on, which have these tags."""
+        members = [
+            {"name": f"web{number}", "address": f"192.0.2.1{number}", "status": "alive", "tags": each}
+            for number, each in enumerate(tags, 1)
+        ]
+        arguments = ["render", "--settings", self._write(template), "--members", "-"]
+        done = CliRunner().invoke(app, arguments, input=json.dumps({"members": members}))
+        assert done.exit_code == 0, done.output
+        return done.stdout
+
+    def _write(self, template: str) -> str:
+        """Write the template, and the shipped settings with this balancer's keys. Return the settings' path."""
+        file, settings = self.directory / "haproxy.cfg.j2", self.directory / "rosterd.toml"
+        file.write_text(template, encoding="utf-8")
         shipped = (TREE / "haproxy" / "rosterd.toml").read_text(encoding="utf-8").partition("[[services]]")[0]
         shipped = shipped.replace("127.0.0.1:9780", "127.0.0.1:1")  # `check` would ask any daemon of this machine
-        settings.write_text(shipped.replace("/etc/rosterd/haproxy.cfg.j2", str(file)) + self.services, encoding="utf-8")
-        return CliRunner().invoke(app, ["check", "--settings", str(settings)]).output
+        proxy, heading, services = self.settings.partition("[[services]]")
+        if proxy:
+            shipped = shipped.replace("[proxy]\n", proxy)
+        shipped = shipped.replace("/etc/rosterd/haproxy.cfg.j2", str(file))
+        settings.write_text(shipped + heading + services, encoding="utf-8")
+        return str(settings)
 
 
 def blocks(language: str) -> Iterator[Block]:
-    """Yield the page's blocks of a language."""
-    return (block for block in PAGE.blocks if block.language == language)
+    """Yield the blocks of a language from the page's steps."""
+    return (block for block in PAGE.blocks if block.language == language and block.anchor not in NO_STEPS)
+
+
+def texts_in(anchor: str) -> list[str]:
+    """Return the texts of a section's blocks."""
+    return [block.text for block in PAGE.blocks if block.anchor == anchor]
 
 
 def edited(text, edit):
@@ -83,6 +110,36 @@ def test_steps_of_the_page_lead_from_a_file_to_a_template(tmp_path: Path) -> Non
         output = balancer.check(template)
         assert all(line in output for line in answer.text.splitlines()), output
         assert output.count("warning") == answer.text.count("cannot start"), output
+    finished_settings, finished_template, _ = texts_in(FINISHED)
+    assert finished_settings.endswith(services)
+    assert finished_template == SERVER.sub("", template)
+
+
+def test_finished_files_render_what_the_page_shows(tmp_path: Path) -> None:
+    settings, template, shown = texts_in(FINISHED)
+    balancer = Balancer(tmp_path, settings)
+    output = balancer.check(template)
+    assert VALID in output
+    assert "warning" not in output
+    rendered = balancer.render(template, {"role": "web"}, {"role": "web"})
+    assert re.fullmatch(".*".join(map(re.escape, shown.split("..."))), rendered, re.DOTALL), rendered
+    own_lines = [line for line in template.splitlines() if "{%" not in line and "{{" not in line]
+    assert [line for line in rendered.splitlines() if line in own_lines] == own_lines
+
+
+def test_translated_consul_loop_has_only_the_members_with_the_tag(tmp_path: Path) -> None:
+    _, settings, loop = texts_in(CONSUL)
+    _, finished, _ = texts_in(FINISHED)
+    rendered = Balancer(tmp_path, settings).render(
+        finished.partition("{% for")[0] + loop,
+        {"role": "web", "env": "production"},
+        {"role": "web", "env": "production", "port": "3001"},
+        {"role": "web", "env": "staging"},
+        {"role": "web"},
+        {"role": "api", "env": "production"},
+    )
+    servers = re.findall(r"(?m)^ +server (\S+ \S+) .* check$", rendered)
+    assert servers == ["web1 192.0.2.11:3000", "web2 192.0.2.12:3001"]
 
 
 # --- typical files ----------------------------------------------------------------------------------------------

@@ -313,6 +313,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterd-node ready",
         "rosterd-node service api --port 8001",
         "systemctl stop haproxy",
+        "rosterd-node join - --exact-name --role web --port 3000 <<< TOKEN",
         "apt install haproxy serf procps",
         "install -m 644 haproxy.cfg.j2 rosterd.toml supervisord.conf /etc/rosterd/",
         "adduser --system --group --no-create-home rosterd",
