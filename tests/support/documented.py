@@ -102,7 +102,6 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "mkdir -p ~/shop/rosterd && cp examples/compose/compose.yaml compose/rosterd-deploy ~/shop && cd ~/shop",
         "docker compose exec balancer rosterd status",
         "./rosterd-deploy app",
-        "./rosterd-deploy --try /cart --try /api/items app",
         "./rosterd-deploy --rollback app",
         (
             "docker compose exec balancer sh -c 'rosterd keys rotate --keyring /run/node/keyring && "
@@ -163,7 +162,6 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "(umask 077 && sudo tar -cz rosterd >settings.tar.gz)",
         "./rosterd-host token",
     ),
-    "needs a Docker host; tests/e2e/test_referenced_files.py has one": ("rosterctl reload",),
     "needs Docker hosts with sshd; tests/e2e/test_rosterctl.py has them": (
         "rosterctl setup",
         "rosterctl deploy",
@@ -235,11 +233,8 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterctl logs --since 24h --timestamps web",
         "rosterctl logs --release 7",
         "rosterctl -p shop --on ssh://web1 ps",
-        "rosterctl -p shop-pr7 logs -f web",
-        "rosterctl -p shop-pr7 maint --service web",
         "rosterctl run migrate",
         "rosterctl down",
-        "rosterctl down --volumes",
         'ID=$(printf %s "$BRANCH" | sha256sum | cut -c1-8)',
         (
             'rosterctl deploy -p "shop-$ID" -f compose.yaml -f preview.yaml --env-file preview.env --on ssh://web1 '
@@ -369,8 +364,6 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
     ),
     "needs a Docker host with the sites of the page": (
         "cp compose/rosterd-host compose/rosterd-deploy ~/shop && cd ~/shop",
-        "rosterctl maint --service web",
-        "rosterctl ready --service web",
         "rosterctl maint --service wiki.example.org",
         "rosterctl ready --service wiki.example.org",
         "rosterctl status --unhealthy",
