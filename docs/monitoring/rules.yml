@@ -97,7 +97,7 @@ groups:
           severity: warning
         annotations:
           summary: 'the isolation guard is engaged'
-          description: "This balancer may be cut off from the cluster; no failed member's server is removed."
+          description: "This balancer may be cut off from the cluster; it keeps the servers of failed members."
           runbook: docs/guide/troubleshooting.md#the-guard-is-engaged
       - alert: RosterdMembersQuarantined
         expr: rosterd_members_quarantined > 0

@@ -292,7 +292,7 @@ tests:
               job: rosterd
             exp_annotations:
               summary: 'the isolation guard is engaged'
-              description: "This balancer may be cut off from the cluster; no failed member's server is removed."
+              description: "This balancer may be cut off from the cluster; it keeps the servers of failed members."
               runbook: 'docs/guide/troubleshooting.md#the-guard-is-engaged'
   - interval: 1m
     input_series:

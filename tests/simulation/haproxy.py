@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 from zlib import crc32
 
+from rosterd.model import member_of
 from rosterd.model.running import PROBE_PREFIX
 from tests.support.haproxy_fake import HAProxyFake, Mood
 
@@ -118,7 +119,7 @@ def _files_in(directory: Path) -> dict[Path, bytes]:
 
 
 class SimulatedHAProxy(HAProxyFake):
-    """Answers callers without a connection. `failures` has the check status of each failing server."""
+    """Answers callers without a connection. `failures` has the check status of each failing server or member."""
 
     def __init__(self, directory: Path, failures: Mapping[str, str]) -> None:
         """Start without servers."""
@@ -187,7 +188,8 @@ class SimulatedHAProxy(HAProxyFake):
             is_paused = server.is_in_maintenance and not server.is_probe
             if server.checked_at is not None and now >= server.checked_at and not is_paused:
                 server.is_checked = True
-                server.failure = self._failures.get(server.name.removeprefix(PROBE_PREFIX), "")
+                name = server.name.removeprefix(PROBE_PREFIX)
+                server.failure = self._failures.get(name) or self._failures.get(member_of(name), "")
                 server.health = _DOWN if server.failure else _UP
 
     def _load(self) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import ParamSpec, TypeVar, cast
 
 from rosterd.errors import SerfUnreachable
-from rosterd.model import MemberRecord, Nothing, Running, Server
+from rosterd.model import MemberRecord, Nothing, Running, Server, member_of
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.settings import ServiceSettings
 from rosterd.telemetry.metrics import Metrics
@@ -289,7 +289,7 @@ def new_balancer(folder: Path, zone: str, cluster: Cluster, manner: Manner) -> B
     haproxy = SimulatedHAProxy(folder, cluster.failures)
 
     async def own_check(server: Server, _service: ServiceSettings) -> bool:
-        return server.name not in cluster.failures
+        return cluster.failures.keys().isdisjoint((server.name, member_of(server.name)))
 
     def begin(now: float) -> Loop:
         loop = Loop(

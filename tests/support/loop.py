@@ -24,6 +24,7 @@ from rosterd.proxy.own_check import OwnCheck, passes
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.claims_file import ClaimsFile
+from rosterd.reconcile.guard_file import GuardFile
 from rosterd.reconcile.journal import Journal
 from rosterd.reconcile.observer import MIN_SERVERS
 from rosterd.reconcile.planning.outcome import Outcome
@@ -183,6 +184,7 @@ class Loop:
                 good_template=GoodTemplate(self.directory),
                 good_overrides=GoodOverrides(self.directory),
                 claims_file=ClaimsFile(self.directory),
+                guard_file=GuardFile(self.directory),
                 renderer=IncrementalRenderer(self.renderer),
                 runtime=self.connect(self.haproxy, self.haproxy.runtime_socket),
                 installer=Installer(self.file, self.check, master, self.clock),

@@ -178,9 +178,7 @@ def _out(state: AdminState) -> Literal["drain", "maint"] | None:
 
 def _kept_for_s(report: Report, hold: Held, seen: RunningServer | None) -> float | None:
     """Return how long a server is still kept; None if no time ends that."""
-    if report.decided.guard:
-        return None
-    end = end_of(hold, report.limits, answers=seen is None or seen.up)
+    end = end_of(hold, report.limits, answers=seen is None or seen.up, guarded=bool(report.decided.guard))
     return None if end is None else max(0.0, round(end - report.now, 3))
 
 

@@ -52,6 +52,7 @@ from rosterd.proxy.reload import Master
 from rosterd.proxy.server_use import WorkerUse, close_sessions, read_workers
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.claims_file import ClaimsFile
+from rosterd.reconcile.guard_file import GuardFile
 from rosterd.reconcile.journal import Journal
 from rosterd.reconcile.old_workers import OldWorkers, gone_members
 from rosterd.reconcile.planning.outcome import Outcome
@@ -120,6 +121,7 @@ def build_dependencies(
         edits=edits,
         good_template=GoodTemplate(proxy.state_dir),
         good_overrides=GoodOverrides(proxy.state_dir),
+        guard_file=GuardFile(proxy.state_dir),
         claims_file=ClaimsFile(proxy.state_dir),
         renderer=IncrementalRenderer(renderer),
         runtime=HAProxySocket(proxy.runtime_socket, proxy.socket_timeout_s),
@@ -268,8 +270,8 @@ async def _forget(reconciler: Reconciler, missing: MissingSearch, payload: bytes
     name = payload.decode("ascii", "replace")
     response: str = reconciler.catalog.forget(name)
     if response == forget_query.UNKNOWN:
-        had_notes = reconciler.end_notes(name)
-        if await missing.give_up(name) or had_notes:
+        was_kept = reconciler.forget_machine(name)
+        if await missing.give_up(name) or was_kept:
             response = forget_query.FORGOTTEN
     reconciler.wake("operator")
     return response.encode()

@@ -19,6 +19,7 @@ leaves.
     inputs          what a decision depends on, besides the member table
     candidates      the server line that each member would get
     hold            holds, and the isolation guard that keeps them from expiring
+    guard_memory    what the guard remembers between decisions
     rules           the rules of one service, in order: addresses, damping, conflicts, minimum, maximum, ids
     exclusions      why a rule leaves a member out, and how that is shown
     decision        all services together

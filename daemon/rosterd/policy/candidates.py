@@ -225,7 +225,7 @@ def _candidate(
             return None  # there is nothing to hold: most members that left, and servers that never passed a check
         case _, Member() as member if RETIRED in member.tags or service.turns_away(member.tags):
             return None
-        case _ if holding.may_be_reused(entry):
+        case _ if holding.may_be_reused(entry) or holding.is_forgotten(entry):
             return None
         case Status.ALIVE, Quarantined():
             hold = holding.of_quarantined(entry)

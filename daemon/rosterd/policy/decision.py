@@ -11,7 +11,7 @@ from rosterd.members.table import Table
 from rosterd.model import Backend, Quarantined, Server, ServerKey, Status
 from rosterd.policy.candidates import InUse, Ports, wanted_names
 from rosterd.policy.exclusions import TRACKS_ABSENT, Category, Exclusion
-from rosterd.policy.hold import DRAINED, Held, isolation, next_end
+from rosterd.policy.hold import DRAINED, Held, can_trust_checks, isolation, next_end
 from rosterd.policy.inputs import PolicyInput, ServersByBackend
 from rosterd.policy.rules import Rules
 from rosterd.settings import PolicySettings, ServiceSettings
@@ -42,6 +42,7 @@ class Decision:
 
     `guard` is why the isolation guard is engaged, empty if it is not. `guard_overridden` is why it would be without the
     operator's override. `review_at` is when time alone may change the decision, None if it cannot.
+    `trusts_checks` is whether the engaged guard lets dead servers go.
     """
 
     backends: tuple[Backend, ...]
@@ -51,6 +52,7 @@ class Decision:
     guard: str
     guard_overridden: str
     review_at: float | None
+    trusts_checks: bool = False
 
     @cached_property
     def lines(self) -> ServersByBackend:
@@ -114,7 +116,8 @@ def decide(
     ports = Ports(services)
     reason = isolation(table, view, limits)
     guarded = bool(reason) and not view.guard_overridden
-    rules = Rules(table=table, view=view, limits=limits, now=now, ports=ports, guarded=guarded)
+    trusts = guarded and can_trust_checks(table, view, limits)
+    rules = Rules(table=table, view=view, limits=limits, now=now, ports=ports, guarded=guarded, trusts_checks=trusts)
     matching = _wanted_by_service(table, ports)
     backends: list[Backend] = []
     held: list[Held] = []
@@ -132,6 +135,7 @@ def decide(
         quarantined=_quarantined(table),
         guard=reason if guarded else "",
         guard_overridden="" if guarded else reason,
+        trusts_checks=trusts,
         review_at=next_end(held, exclusions, limits, now),
     )
     return _without_untracked(decision, rules) if view.tracked_services else decision

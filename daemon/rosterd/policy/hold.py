@@ -7,6 +7,10 @@ respond, or while more than `guard_failed_ratio` of a service's servers (at leas
 such servers do not expire meanwhile, unless an operator overrides the guard. Only servers that once passed a health
 check count.
 
+An autoscaler that ends most machines looks the same, and their addresses get reused. So while the agent is healthy and
+an alive member serves, the guard lets a server go at `max_hold_s` once it has been down for `hold_s`. Its machine is
+written off: it still counts as failed, so that its removal does not end the guard for the servers that answer.
+
 Without `stable_addresses` a passing check proves nothing, since another program may have got the address. Only a member
 that the agent has not listed yet is held then, for `hold_s`, and there is no guard.
 """
@@ -14,12 +18,13 @@ that the agent has not listed yet is held then, for `hold_s`, and there is no gu
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
 from rosterd.members.table import Table
-from rosterd.model import Entry, Status, member_of, members_of
+from rosterd.model import AdminState, Entry, Status, member_of, members_of
 from rosterd.model.layered import plain
 from rosterd.policy.exclusions import Exclusion
 from rosterd.policy.inputs import PolicyInput
@@ -43,13 +48,15 @@ class Held:
     """A server that stays although its member is not alive, or that keeps its traffic although its tag drains it.
 
     `why` is `failed`, `unseen` or `quarantined` during the time of the hold, then `overdue`; `left` for a member that
-    left or whose tags no longer match; `drained` for the last one of the drained servers.
+    left or whose tags no longer match; `drained` for the last one of the drained servers. `guarded_until` is when
+    the isolation guard lets the server go; None if the guard is off, or keeps it without a limit.
     """
 
     service: str
     name: str
     since: float
     why: str
+    guarded_until: float | None = None
 
     @property
     def is_spare(self) -> bool:
@@ -66,6 +73,10 @@ class HoldRules:
     limits: PolicySettings
     now: float
     guarded: bool
+    trusts_checks: bool
+
+    def is_forgotten(self, entry: Entry) -> bool:
+        return entry.status in AWAY and (self.service, entry.name) in self.view.forgotten
 
     def has_never_passed(self, entry: Entry) -> bool:
         """Return whether the server's check fails and never passed: then a hold has no traffic to keep."""
@@ -86,8 +97,10 @@ class HoldRules:
         return Held(self.service, entry.name, since, OVERDUE if is_over else QUARANTINED)
 
     def of_failed_or_unseen(self, entry: Entry) -> Held:
-        why = entry.status.value if self._keeps(entry) else OVERDUE
-        return Held(self.service, entry.name, entry.since, why)
+        until = self._guarded_until(entry)
+        if not self._keeps(entry) or (until is not None and self.now >= until):
+            return Held(self.service, entry.name, entry.since, OVERDUE)
+        return Held(self.service, entry.name, entry.since, entry.status.value, until)
 
     def of_left(self, entry: Entry) -> Held:
         """Return the hold of a member that leaves, has left, or has tags that no longer match the service."""
@@ -95,6 +108,12 @@ class HoldRules:
 
     def of_drained(self, entry: Entry) -> Held:
         return Held(self.service, entry.name, entry.since, DRAINED)
+
+    def _guarded_until(self, entry: Entry) -> float | None:
+        down_since = self.view.down_since.get((self.service, entry.name))
+        if down_since is None or not self.trusts_checks:
+            return None
+        return max(entry.since + self.limits.max_hold_s, down_since + self.limits.hold_s)
 
     def _keeps(self, entry: Entry) -> bool:
         if not self.limits.stable_addresses:
@@ -106,11 +125,13 @@ class HoldRules:
         return answers and self.now < entry.since + self.limits.max_hold_s
 
 
-def end_of(hold: Held, limits: PolicySettings, *, answers: bool) -> float | None:
+def end_of(hold: Held, limits: PolicySettings, *, answers: bool, guarded: bool = False) -> float | None:
     """Return when the hold expires; None if it lasts until another server is healthy, or the tag changes.
 
     `answers` is whether the server's own health check passes, or has no result.
     """
+    if guarded:
+        return hold.guarded_until
     if hold.why == QUARANTINED:
         return hold.since + limits.quarantine_hold_s
     if hold.is_spare or hold.why == DRAINED:
@@ -118,15 +139,16 @@ def end_of(hold: Held, limits: PolicySettings, *, answers: bool) -> float | None
     return hold.since + (limits.max_hold_s if answers and limits.stable_addresses else limits.hold_s)
 
 
-def next_end(held: Iterable[Held], exclusions: Iterable[Exclusion], limits: PolicySettings, now: float) -> float | None:
+def next_end(held: Sequence[Held], exclusions: Iterable[Exclusion], limits: PolicySettings, now: float) -> float | None:
     """Return the earliest future expiry, if any. Changes of health trigger a decision by themselves."""
     spans = {QUARANTINED: (limits.quarantine_hold_s,), OVERDUE: (), LEFT: (), DRAINED: ()}
     usual = (limits.hold_s, limits.max_hold_s)
     ends = [hold.since + span for hold in held for span in spans.get(hold.why, usual)]
+    ends += [hold.guarded_until for hold in held if hold.guarded_until is not None]
     return min((end for end in (*ends, *(each.until for each in exclusions)) if now < end < math.inf), default=None)
 
 
-_AWAY = (Status.FAILED, Status.UNSEEN)
+AWAY = (Status.FAILED, Status.UNSEEN)
 """A tuple, because it is compared thousands of times, and the hash of an enum is slow."""
 
 
@@ -144,12 +166,28 @@ def isolation(
     away = _away(table, view, view.served if suspects is None else suspects)
     if any(away.values()) and not view.agent_answers:
         return "the local agent does not answer"
-    for service, number in away.items():
-        if number >= 2 and _are_many(number, service, view, limits.guard_failed_ratio):
-            total = view.count_for_guard(service, view.served[service])
+    written_off = Counter(service for service, _ in view.written_off)
+    for service in view.served if written_off else away:
+        removed = written_off[service]
+        number = away.get(service, 0) + removed
+        if number >= 2 and _are_many(number, removed, service, view, limits.guard_failed_ratio):
+            total = view.count_for_guard(service, view.served[service]) + removed
             has_ranges = len(members_of(view.served[service])) < len(view.served[service])
             return f"{number} of {total} {'machines' if has_ranges else 'servers'} of {service} are failed or unseen"
     return ""
+
+
+def can_trust_checks(table: Table, view: PolicyInput, limits: PolicySettings) -> bool:
+    """Return whether a failing check shows a dead server: the agent is healthy, and some alive member serves."""
+    if not view.agent_answers or view.health_score >= limits.guard_health_score:
+        return False
+    for service, servers in view.served.items():
+        for name, server in servers.items():
+            if view.answering.get((service, name)) and server.weight > 0 and server.state is AdminState.READY:
+                entry = table.entry_of(name)
+                if entry is not None and entry.status is Status.ALIVE:
+                    return True
+    return False
 
 
 def _away(table: Table, view: PolicyInput, suspects: Mapping[str, Iterable[str]]) -> Mapping[str, int]:
@@ -158,14 +196,14 @@ def _away(table: Table, view: PolicyInput, suspects: Mapping[str, Iterable[str]]
     for service in filter(suspects.__contains__, view.served):
         served = plain(view.served[service])
         of_servers = ((name, entries.get(member_of(name))) for name in suspects[service] if name in served)
-        names = [name for name, entry in of_servers if entry is not None and entry.status in _AWAY]
+        names = [name for name, entry in of_servers if entry is not None and entry.status in AWAY]
         found[service] = view.count_for_guard(service, names)
     return found
 
 
-def _are_many(number: int, service: str, view: PolicyInput, most: float) -> bool:
-    """Return whether so many servers are more than the ratio `most` of a service."""
+def _are_many(number: int, removed: int, service: str, view: PolicyInput, most: float) -> bool:
+    """Return whether so many servers are more than the ratio `most` of a service, with its `removed` ones."""
     lines = view.served[service]
     # Among thousands, the first ones are usually enough to know that there are enough others.
     first = islice(lines, int(number / most) + 1) if most else lines
-    return all(number > most * view.count_for_guard(service, names) for names in (first, lines))
+    return all(number > most * (view.count_for_guard(service, names) + removed) for names in (first, lines))

@@ -23,7 +23,7 @@ from rosterd.model.layered import changed_keys
 from rosterd.policy.candidates import InUse, NeedsFullDecision, OtherServers, Ports, matching_members, wanted_names
 from rosterd.policy.decision import Decision
 from rosterd.policy.exclusions import SERVICE_FULL, Category, Exclusion
-from rosterd.policy.hold import Held, isolation, next_end
+from rosterd.policy.hold import Held, can_trust_checks, isolation, next_end
 from rosterd.policy.inputs import PolicyInput
 from rosterd.policy.rules import Rules, ServiceDecision
 from rosterd.settings import PolicySettings, ServiceSettings
@@ -59,9 +59,11 @@ def decide_changes(
     concerned = _by_service(chain(known, matches))
     reason = isolation(table, view, limits, _with_held(concerned, past.decision))
     guarded = bool(reason) and not view.guard_overridden
-    for key in _ended_holds(past, view, changed, now, guarded=guarded):
+    trusts = guarded and can_trust_checks(table, view, limits)
+    is_same_guard = (guarded, trusts) == (bool(past.decision.guard), past.decision.trusts_checks)
+    for key in _ended_holds(past, view, changed, now, is_same_guard=is_same_guard):
         concerned.setdefault(key[0], set()).add(key[1])
-    rules = Rules(table=table, view=view, limits=limits, now=now, ports=ports, guarded=guarded)
+    rules = Rules(table=table, view=view, limits=limits, now=now, ports=ports, guarded=guarded, trusts_checks=trusts)
     earlier = replace(rules, table=past.table, view=past.view)
     if any(rules.minimum_of(each) != earlier.minimum_of(each) for each in ports.pairs.values()):
         return None
@@ -89,6 +91,7 @@ def decide_changes(
         quarantined=_quarantined(past.decision.quarantined, table, changed),
         guard=reason if guarded else "",
         guard_overridden="" if guarded else reason,
+        trusts_checks=trusts,
         review_at=_review_at(past.decision, held, exclusions, limits, now),
     ).following(past.decision, taken)
 
@@ -146,7 +149,7 @@ def _with_held(concerned: Mapping[str, set[str]], decision: Decision) -> Mapping
 
 
 def _special(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
-    """Yield the servers that each decision examines again: spare, excluded, or in a manual state."""
+    """Yield the servers that each decision examines again: spare, excluded, forgotten, or in a manual state."""
     decision = past.decision
     yield from ((hold.service, hold.name) for hold in decision.loose_holds)
     for category, exclusions in decision.excluded.items():
@@ -160,6 +163,7 @@ def _special(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
         yield from ((service, name) for name in past.view.served.get(service, ()) if name in full)
     yield from past.view.overrides
     yield from view.overrides
+    yield from view.forgotten
 
 
 def _held_at(decision: Decision, addresses: Collection[Address]) -> Iterator[ServerKey]:
@@ -170,17 +174,17 @@ def _held_at(decision: Decision, addresses: Collection[Address]) -> Iterator[Ser
 
 
 def _ended_holds(
-    past: Past, view: PolicyInput, changed: Iterable[str], now: float, *, guarded: bool
+    past: Past, view: PolicyInput, changed: Iterable[str], now: float, *, is_same_guard: bool
 ) -> Iterable[ServerKey]:
     """Return the held servers whose hold may have expired or changed its kind."""
     decision, before = past.decision, past.view
     is_same_time = decision.review_at is None or now < decision.review_at
-    if not is_same_time or bool(decision.guard) != guarded or before.agent_answers != view.agent_answers:
+    if not is_same_time or not is_same_guard or before.agent_answers != view.agent_answers:
         return [(hold.service, hold.name) for hold in decision.held]
     holding = [backend for backend in decision.backends if backend.service in decision.holds] if decision.held else []
     of_changed = ((each.service, name) for each in holding for member in changed for name in each.names_of(member))
     found = [(service, name) for service, name in of_changed if name in decision.holds[service]]
-    healths = changed_keys(before.answering, view.answering)
+    healths = changed_keys(before.answering, view.answering) | changed_keys(before.down_since, view.down_since)
     return [*found, *((service, name) for service, name in healths if name in decision.holds.get(service, ()))]
 
 

@@ -151,10 +151,14 @@ class PolicyInput:
     - `tracked_services`: the service that a service's servers track, by the tracking service.
     - `refused`: each (service, member) that has no server, because what the member declares is refused.
     - `guard_overridden`: whether an operator has overridden the isolation guard.
+    - `forgotten`: each (service, server) whose hold an operator has ended.
+    - `written_off`: each (service, member) that has lost its servers under the guard, and still counts for it.
+    - `down_since`: since when a (service, server) has been down without a break.
     - `history`: the members that served in each place before.
     - `answered`: each (service, server) that has ever passed its check; None if that is unknown.
 
     `history` and `answered` follow from earlier decisions, so a change of these alone requires no new decision.
+    Nor does one of `down_since`, which follows from `answering`.
     """
 
     served: ServersByBackend
@@ -170,6 +174,9 @@ class PolicyInput:
     tracked_services: Mapping[str, str] = field(default_factory=dict)
     refused: frozenset[ServerKey] = frozenset()
     guard_overridden: bool = False
+    forgotten: frozenset[ServerKey] = frozenset()
+    written_off: frozenset[ServerKey] = frozenset()
+    down_since: Mapping[ServerKey, float] = field(default_factory=dict, compare=False)
     history: EndpointUses = field(default_factory=dict, compare=False)
     answered: Container[ServerKey] | None = field(default=None, compare=False)
 

@@ -488,6 +488,7 @@ class Rules:
     now: float
     ports: Ports
     guarded: bool
+    trusts_checks: bool
 
     def apply(
         self, service: ServiceSettings, names: Iterable[str], others: OtherServers = NO_OTHERS
@@ -497,7 +498,7 @@ class Rules:
         `others` are the service's remaining servers, which stay as they are. Raises `NeedsFullDecision` if they cannot.
         """
         name, view, served = service.name, self.view, self.view.served.get(service.name, {})
-        holding = HoldRules(name, view, self.limits, self.now, guarded=self.guarded)
+        holding = HoldRules(name, view, self.limits, self.now, guarded=self.guarded, trusts_checks=self.trusts_checks)
         found = candidates(names, self.table.entries, service, holding, self.ports)
         wanted, replaced = without_replaced(service, found, self.table, self.ports)
         allowed, barred = split_barred(name, wanted, AddressRules.of(name, view, self.limits, self.table).check)

@@ -20,8 +20,18 @@ from rosterd.errors import TemplateError
 from rosterd.members.table import Table
 from rosterd.model import Address, AdminState, Backend, Change, Desired, Running, ServerKey, members_of
 from rosterd.model.fingerprint import Generation, of_desired
-from rosterd.policy import Decision, Held, PolicyInput, ServersByBackend, TemplateServers, end_of, inherited_lines
+from rosterd.policy import (
+    NO_DECISION,
+    Decision,
+    Held,
+    PolicyInput,
+    ServersByBackend,
+    TemplateServers,
+    end_of,
+    inherited_lines,
+)
 from rosterd.policy.check_interval import Pacer
+from rosterd.policy.guard_memory import GuardMemory
 from rosterd.policy.inputs import EndpointHistory, StaticEndpoints, serving_static, with_nodes
 from rosterd.proxy.config_text.node_comments import nodes_in
 from rosterd.proxy.config_text.parser import factors_in
@@ -74,6 +84,7 @@ class Decider:
         haproxy: HAProxyState,
         rollout: EditRollout,
         renderer: IncrementalRenderer,
+        guard: GuardMemory,
         steps: LongSteps,
         clock: Callable[[], float],
     ) -> None:
@@ -95,6 +106,7 @@ class Decider:
         self._haproxy = haproxy
         self._rollout = rollout
         self._renderer = renderer
+        self._guard = guard
         self._steps = steps
         self._clock = clock
         self._failure: _Failure | None = None
@@ -226,11 +238,13 @@ class Decider:
             revision.beside(members.balancers, self.own_address).closing(self.in_maintenance).steered(self.steering)
         )
         self._note_history(now)
+        answering = haproxy.answering
+        self._guard.see_checks(answering, now)
         limits = self._rollout.last_good_or_candidate.settings.policy
         self._override_is_decided = self._guard_overridden
         return revision, PolicyInput(
             served=self.served,
-            answering=haproxy.answering,
+            answering=answering,
             health_score=agent.health_score,
             agent_answers=not agent.reachability.error,
             overrides=self.overrides,
@@ -241,6 +255,9 @@ class Decider:
             serving_static=self._serving_static(),
             tracked_services=revision.tracked_services,
             guard_overridden=self._override_is_decided,  # a copy: an operator may override meanwhile
+            forgotten=self._guard.forgotten,
+            written_off=self._guard.written_off,
+            down_since=self._guard.down_since,
             history=self._history.uses,
             answered=haproxy.answered,
             refused=revision.table.barred,
@@ -327,19 +344,21 @@ class Decider:
     def _template_server_keys(self) -> frozenset[ServerKey]:
         return self._rollout.newest.template_server_keys | self._rollout.last_good_or_candidate.template_server_keys
 
-    def _kept_for_s(self, hold: Held) -> float | None:
+    def _kept_for_s(self, hold: Held, *, guarded: bool) -> float | None:
         answers = self._haproxy.answering.get((hold.service, hold.name), True)
-        end = end_of(hold, self._rollout.last_good_or_candidate.settings.policy, answers=answers)
+        end = end_of(hold, self._rollout.last_good_or_candidate.settings.policy, answers=answers, guarded=guarded)
         return None if end is None else max(0.0, round(end - self._clock(), 3))
 
     def commit(self, outcome: Outcome) -> None:
         decision, self._last_good_outcome = outcome.decision, outcome
         if decision is self.decision:
             return
-        log_decision(self.decision, decision, self._kept_for_s if not decision.guard else lambda _: None)
+        log_decision(self.decision, decision, partial(self._kept_for_s, guarded=bool(decision.guard)))
         log_stray_states(self.decision, decision, outcome.table)
         if self._override_is_decided:  # a guard override that arrived during rendering is kept for the next decision
             self._guard_overridden = decision.guard_overridden != ""
+        if self.has_inherited:  # until then, the servers that the guard keeps are unknown
+            self._guard.follow(self.decision or NO_DECISION, decision, outcome.table)
         self.decision = decision
         self.served = decision.lines
         services, max_checks_per_s = outcome.revision.services, outcome.revision.settings.proxy.max_checks_per_s

@@ -207,7 +207,7 @@ def _log_guard(old: Decision, new: Decision) -> None:
             effect="servers of failed members are removed when their hold time is over",
         )
     elif new.guard and not before:
-        log.warning("guard.engaged", reason=new.guard, effect="no failed member is removed")
+        log.warning("guard.engaged", reason=new.guard, effect="failed members are kept")
     elif (before or overridden) and not (new.guard or new.guard_overridden):
         log.info("guard.released", was=before or overridden)
 

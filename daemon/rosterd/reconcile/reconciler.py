@@ -24,7 +24,8 @@ from rosterd.config.revision import is_of_revision
 from rosterd.config.rollout import LOOK_EVERY_S, EditRollout
 from rosterd.errors import ProxyError, ReloadPostponed, TemplateError
 from rosterd.members.table import Table
-from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Running, Runtime, Server
+from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Running, Runtime, Server, member_of
+from rosterd.policy.guard_memory import GuardMemory
 from rosterd.policy.rules import AddressRules
 from rosterd.proxy.installer import Applied, Installer
 from rosterd.proxy.own_check import OwnCheck, passes, passes_exactly
@@ -37,6 +38,7 @@ from rosterd.reconcile.decision_events import log_staleness
 from rosterd.reconcile.features import Certificates, TrafficSteering
 from rosterd.reconcile.file_reloads import FileReloads
 from rosterd.reconcile.first_checks import FirstChecks
+from rosterd.reconcile.guard_file import GuardFile
 from rosterd.reconcile.health import CheckDetails, HealthHistory, without_unwanted
 from rosterd.reconcile.heir_checks import HeirChecks
 from rosterd.reconcile.journal import Journal, log_drift, log_not_applied
@@ -89,6 +91,7 @@ class Dependencies:
     good_template: GoodTemplate
     good_overrides: GoodOverrides
     claims_file: ClaimsFile
+    guard_file: GuardFile
     renderer: IncrementalRenderer
     runtime: HAProxySocket
     installer: Installer
@@ -143,12 +146,14 @@ class Reconciler:
         self.health = HealthHistory()
         self.catalog = Catalog(rollout, deps.claims_file, steering, deps.steps, clock())
         self.heirs = HeirChecks(deps.own_check, self._may_reach, partial(self.wake, "poll"))
+        self._guard = GuardMemory(deps.guard_file.read())
         self.decider = Decider(
             agent=agent,
             membership=membership,
             haproxy=haproxy,
             rollout=rollout,
             renderer=deps.renderer,
+            guard=self._guard,
             steps=deps.steps,
             clock=clock,
         )
@@ -351,6 +356,9 @@ class Reconciler:
             self.decider.commit(proven)
             with self._logging_overrides():
                 self.observer.note_desired(proven)
+                for service, name in proven.view.forgotten:  # a manual state becomes a note only as its server goes
+                    self.haproxy.manual.notes.end(member_of(name), (service,))
+            await self._deps.guard_file.keep(self._guard.written_off)
             removed = removed_services(self.membership.table, self.catalog.claims)
             self._certificates.want(proven.revision.settings, proven.revision.services, removed)
             self._deps.record(proven, now)
@@ -664,6 +672,12 @@ class Reconciler:
             has_ended = self.haproxy.manual.notes.end(name, services)
         self.wake("operator")
         return has_ended
+
+    def forget_machine(self, name: str) -> bool:
+        """Remove the servers and the manual states of a machine that is away. Returns whether it had any."""
+        had_servers = self._guard.forget(name, self.decider.served, self.membership.table)
+        had_notes = self.end_notes(name)
+        return had_servers or had_notes
 
     def override_guard(self) -> None:
         self.decider.override_guard()

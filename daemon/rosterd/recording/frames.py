@@ -108,6 +108,9 @@ def _values(moment: TimedDecision) -> Mapping[str, _Values]:
         "strictly_damped": view.strictly_damped_until,
         "tracked": view.tracked_services,
         "refused": dict.fromkeys(view.refused, True),
+        "forgotten": dict.fromkeys(view.forgotten, True),
+        "written_off": dict.fromkeys(view.written_off, True),
+        "down_since": view.down_since,
         "history": view.history,
         "facts": {
             "health_score": view.health_score,
@@ -265,6 +268,9 @@ def inputs_of(state: State, now: float) -> Inputs:
         tracked_services=state.get("tracked", {}),
         refused=frozenset(key for key, _ in pairs("refused")),
         guard_overridden=facts["guard_overridden"],
+        forgotten=frozenset(key for key, _ in pairs("forgotten")),
+        written_off=frozenset(key for key, _ in pairs("written_off")),
+        down_since=dict(pairs("down_since")),
         history=dict(_history(state.get("history", {}))),
         answered=dict(pairs("answered")) if facts["knows_answered"] else None,
     )

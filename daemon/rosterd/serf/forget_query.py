@@ -1,7 +1,7 @@
 """The Serf query by which `rosterd forget` reaches every balancer. Its payload names a declared service or a node.
 
-Any member can send it, so it only removes a service that has no members, a node that is missing, or the note of a
-manual state whose member is away. `rosterd ready --local` sends `END_NOTES` to one balancer, for such a note alone. Its
+Any member can send it, so it only removes a service that has no members, or a node that is away, with its servers and
+the notes of its manual states. `rosterd ready --local` sends `END_NOTES` to one balancer, for such a note alone. Its
 payload is that of `server_use_query`.
 """
 

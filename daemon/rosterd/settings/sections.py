@@ -150,7 +150,9 @@ class PolicySettings(Section):
         "check fails and has never passed is not kept",
     )
     max_hold_s: Seconds = Field(
-        600.0, description="Maximum time that the server of a failed member is kept while its health check passes"
+        600.0,
+        description="Maximum time that the server of a failed member is kept while its health check passes. The "
+        "isolation guard keeps such a server without a limit, and one whose check fails for at least this time",
     )
     guard_health_score: int = Field(
         3,

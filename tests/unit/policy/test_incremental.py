@@ -14,6 +14,7 @@ from rosterd.members.table import EMPTY, Table, advance, changed_names
 from rosterd.model import AdminState, MemberRecord, ServerKey, member_of
 from rosterd.policy import Category, Decision, PolicyInput, decide
 from rosterd.policy.candidates import Ports
+from rosterd.policy.guard_memory import GuardMemory
 from rosterd.policy.incremental import Past, decide_changes
 from rosterd.policy.inputs import EndpointHistory
 from rosterd.settings import PolicySettings, ServiceSettings
@@ -38,6 +39,7 @@ class Balancer:
         self.view = PolicyInput(served={}, answering={}, health_score=0)
         self.decision: Decision | None = None
         self.history = EndpointHistory()
+        self.guard = GuardMemory()
         self.now = 0.0
         self.answered: frozenset[ServerKey] = frozenset()
         self.by_change = 0
@@ -60,12 +62,15 @@ class Balancer:
         }
         self.answered |= {key for key, answers in answering.items() if answers}
         self.history = self.history.after(self.view.served, served, LIMITS.max_hold_s, self.now)
+        self.guard.see_checks(answering, self.now)
         following = replace(
             self.view,
             served=served,
             answering=answering,
             history=self.history.uses,
             answered=self.answered,
+            down_since=self.guard.down_since,
+            written_off=self.guard.written_off,
             **(view or {}),  # type: ignore[arg-type]
         )
         ports = self.ports if self.ports.matching.services == self.services else Ports(self.services)
@@ -79,6 +84,7 @@ class Balancer:
                 assert by_change.loose_holds == decision.loose_holds
                 self.by_change += 1
                 decision = by_change
+            self.guard.follow(self.decision, decision, table)
         self.table, self.view, self.decision, self.ports = table, following, decision, ports
         return decision
 
@@ -121,6 +127,7 @@ def random_event(rng: Random) -> Event:
             agent_answers=[True, False],
             health_score=[0, 0, LIMITS.guard_health_score],
             guard_overridden=[True, False],
+            forgotten=[frozenset(("nodes", name) for name in names(1))],
             overrides=[{(rng.choice(services), name): rng.choice(states) for name in names(2)}],
             damped_until=[{name: rng.choice([5.0, 1e6]) for name in names(2)}],
             strictly_damped_until=[{name: rng.choice([5.0, 1e6]) for name in names(2)}],

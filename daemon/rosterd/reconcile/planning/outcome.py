@@ -62,9 +62,9 @@ class Outcome:
         return (self.table, _rest_of(self.view)) == (table, _rest_of(view))
 
     def _has_same_relevant_checks(self, view: PolicyInput) -> bool:
-        """True if no health-check result that can affect the decision has changed. Only kept servers' health can."""
+        """True if no health-check result that can affect the decision has changed."""
         decision = self.decision
-        if view.damped_until or decision.loose_holds:
+        if view.damped_until or decision.loose_holds or decision.guard:
             return view.answering == self.view.answering
         changed = changed_keys(self.view.answering, view.answering) if decision.held else ()
         return not any(name in decision.holds.get(service, ()) for service, name in changed)

@@ -1,0 +1,78 @@
+"""What the isolation guard remembers between decisions. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from rosterd.members.table import Table
+from rosterd.model import ServerKey, member_of
+from rosterd.model.layered import changed_keys, with_changes
+from rosterd.policy.decision import Decision
+from rosterd.policy.hold import AWAY
+from rosterd.policy.inputs import ServersByBackend
+
+
+class GuardMemory:
+    """Keeps `down_since`, `forgotten` and `written_off` of the `PolicyInput`."""
+
+    def __init__(self, written_off: Iterable[ServerKey] = ()) -> None:
+        self.down_since: Mapping[ServerKey, float] = {}
+        self.forgotten = frozenset[ServerKey]()
+        self.written_off = frozenset(written_off)
+        self._answering: Mapping[ServerKey, bool] = {}
+
+    def see_checks(self, answering: Mapping[ServerKey, bool], now: float) -> None:
+        """Note since when each server is down. Unknown health is a break, as after a restart of HAProxy."""
+        changed = changed_keys(self._answering, answering)
+        began = {key: now for key in changed if answering.get(key) is False}
+        ended = [key for key in changed if key in self.down_since]
+        self.down_since = with_changes(self.down_since, began, ended)
+        self._answering = answering
+
+    def forget(self, machine: str, served: ServersByBackend, table: Table) -> bool:
+        """End the holds of a failed or unseen member, node or Docker host, and return whether it has any."""
+        keys = frozenset(_held_servers_of(machine, served, table))
+        self.forgotten |= keys
+        return bool(keys)
+
+    def follow(self, before: Decision, decision: Decision, table: Table) -> None:
+        """Take a decision that has replaced the one `before`."""
+        if decision.guard and any(not hold.is_spare and _is_away(hold.name, table) for hold in decision.held):
+            machines = self.written_off.union(self._given_up(before, decision))
+            if machines:  # one that has a port left counts by that
+                machines -= {(hold.service, member_of(hold.name)) for hold in decision.held}
+            self.written_off = frozenset(key for key in machines if _is_away(key[1], table))
+        else:
+            self.written_off = frozenset()  # no server is left that they could protect
+        self.forgotten = frozenset(key for key in self.forgotten if _has(decision, key) and _is_away(key[1], table))
+
+    def _given_up(self, before: Decision, decision: Decision) -> Iterator[ServerKey]:
+        """Yield service and member of each dead or forgotten server that the decision has removed."""
+        if before.held is decision.held:
+            return
+        excluded = {(each.service, each.name) for each in decision.exclusions}
+        for hold in before.held:
+            key = hold.service, hold.name
+            if (key in self.down_since or key in self.forgotten) and not _has(decision, key) and key not in excluded:
+                yield hold.service, member_of(hold.name)
+
+
+def _held_servers_of(machine: str, served: ServersByBackend, table: Table) -> Iterator[ServerKey]:
+    for service, servers in served.items():
+        for name, server in servers.items():
+            entry = table.entry_of(name)
+            if entry is None or entry.status not in AWAY:
+                continue
+            node = server.node_tag or entry.node  # only the line knows the node of an inherited server
+            if machine in (entry.name, node) or node.endswith(f"@{machine}"):
+                yield service, name
+
+
+def _has(decision: Decision, key: ServerKey) -> bool:
+    service, name = key
+    return name in decision.lines.get(service, ())
+
+
+def _is_away(server: str, table: Table) -> bool:
+    entry = table.entry_of(server)
+    return entry is None or entry.status in AWAY

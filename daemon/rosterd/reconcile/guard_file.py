@@ -1,0 +1,48 @@
+"""Stores the removed machines that still count for the isolation guard, so that a restart does not end the guard."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Any, Final
+
+import structlog
+
+from rosterd.model import ServerKey
+from rosterd.system.stored_json import StoredJson
+
+log = structlog.get_logger(__name__)
+
+FILE: Final = "guard.json"
+
+
+class GuardFile:
+    def __init__(self, state_dir: Path) -> None:
+        self._file = StoredJson(state_dir / FILE, _machines_in)
+        self._stored = frozenset[ServerKey]()
+
+    def read(self) -> frozenset[ServerKey]:
+        try:
+            self._stored = self._file.read() or frozenset()
+        except (OSError, ValueError) as error:
+            self._log_failure(error)
+        return self._stored
+
+    async def keep(self, written_off: frozenset[ServerKey]) -> None:
+        """Write the machines if they have changed."""
+        if written_off == self._stored:
+            return
+        self._stored = written_off
+        rows = [{"service": service, "member": name} for service, name in sorted(written_off)]
+        try:
+            await asyncio.to_thread(self._file.write, {"written_off": rows})
+        except (OSError, ValueError) as error:
+            self._log_failure(error)
+
+    def _log_failure(self, error: Exception) -> None:
+        effect = "a restart of rosterd may end the isolation guard"
+        log.warning("guard.backup_failed", error=f"{self._file.path}: {error}", effect=effect)
+
+
+def _machines_in(stored: Any) -> frozenset[ServerKey]:  # noqa: ANN401  any JSON value
+    return frozenset((str(row["service"]), str(row["member"])) for row in stored["written_off"])
