@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import signal
 import sys
@@ -91,6 +92,17 @@ async def test_only_the_node_with_the_failed_command_stays_drained(cluster: Clus
         await cluster.roll(FAILS_FOR_WEB2, at_most=3)
     assert cluster.drained == ["web2"]
     assert "web3 ended" not in str(stopped.value)
+
+
+async def test_node_that_keeps_its_name_gets_its_lost_state_again(cluster: Cluster, tmp_path: Path) -> None:
+    cluster.serf.set_tags("web1", {"role": "backend", "state": "maint"})
+    restart = tmp_path / "web1"
+    os.mkfifo(restart)
+    rolling = asyncio.create_task(cluster.roll(["sh", "-c", f"test {{}} != web1 || cat {restart}"], at_most=3))
+    with await asyncio.to_thread(restart.open, "wb"):
+        cluster.serf.set_tags("web1", {"role": "backend"})
+    await rolling
+    assert cluster.drained == ["web1"]
 
 
 async def test_command_that_does_not_exist_changes_nothing(cluster: Cluster, tmp_path: Path) -> None:

@@ -266,10 +266,11 @@ async def _state(name: str, roll: Roll, cluster: Cluster) -> str:
 
 
 async def _restore_states(before: Node, roll: Roll, cluster: Cluster) -> None:
-    """Give a node the states that it had before the roll, if the command restarted its agent without them."""
+    """Give a node the states that it had before the roll, if the command restarted its agent without them.
+
+    An agent that keeps its name shows no sign of a restart, so every state that is gone counts as lost.
+    """
     (now,) = await cluster.joined([before.node], roll.wait_s)
-    if now.name == before.name:
-        return
     lost = {f"{now.node}/{key}": state for key, state in before.service_states.items() if key not in now.service_states}
     if now.shows(AdminState.READY, ()):
         lost[now.node] = before.state
