@@ -5,6 +5,7 @@
 | `NODE` | the name that people know the node by; tag `node` | required |
 | `NODE_RUN` | the node's run directory: configuration and tags go there | required |
 | `NODE_ADDRESS` | address to bind | every address; Serf advertises the first private one |
+| `NODE_EXACT_NAME_AT` | at this address, the Serf name is NODE without a suffix | always a suffix |
 | `SERF_ADVERTISE` | without NODE_ADDRESS, the address to advertise | Serf's choice |
 | `SERF_ROLE` | tag `role`: which service the node serves | required |
 | `SERVICE_PORT` | tag `port`; the agent starts when it is listened on, or after 10 s; makes it drainable | no tag |
@@ -68,6 +69,7 @@ class AgentSettings:
     advertise: str | None = None
     snapshot: Path | None = None
     keyring: Path | None = None
+    exact_name_at: str | None = None
     doubts: tuple[str, ...] = ()
     """What would be misread, each with its variable and the remedy; an agent can start in spite of it."""
 
@@ -102,6 +104,7 @@ def read_settings(environ: Mapping[str, str]) -> AgentSettings:
         advertise=reader.address("SERF_ADVERTISE"),
         snapshot=Path(environ["SERF_SNAPSHOT_FILE"]) if environ.get("SERF_SNAPSHOT_FILE") else None,
         keyring=reader.keyring("SERF_KEYRING_FILE"),
+        exact_name_at=reader.address("NODE_EXACT_NAME_AT"),
         doubts=tuple(reader.doubts),
     )
     if reader.problems:

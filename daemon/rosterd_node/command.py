@@ -15,10 +15,8 @@ import time
 from dataclasses import asdict
 from typing import TYPE_CHECKING
 
-from rosterd_node import joining, machine, own_state
-from rosterd_node.agent_settings import GOSSIP_PORT
+from rosterd_node import joining, machine, own_state, port_range, renaming
 from rosterd_node.console import NotDoneError, say
-from rosterd_node.endpoints import port_of, split_endpoint
 from rosterd_node.join_token import Token, TokenError, encode
 from rosterd_node.local_agent import AgentError
 from rosterd_node.membership import (
@@ -27,7 +25,7 @@ from rosterd_node.membership import (
     seeds_of,
 )
 from rosterd_node.state_handler import SERVICE
-from rosterd_node.tags import BALANCER, TagError, parse_key, parse_tags
+from rosterd_node.tags import BALANCER, PORT_COUNT, TagError, parse_key, parse_tags
 from rosterd_node.verdicts import NO_BALANCER, NO_SERVICE, not_back, printable
 
 if TYPE_CHECKING:
@@ -72,12 +70,15 @@ def status(options: argparse.Namespace) -> int:
     own = agent.own()
     verdicts = {} if own.is_balancer else agent.verdicts()
     problems = [] if own.is_balancer else not_back(verdicts, (), math.inf)
+    name_note = renaming.name_note(own, agent.settings)
     if options.json:
         balancers = {name: asdict(verdict) for name, verdict in verdicts.items()}
         fields = {"node": own.node, "name": own.name, "tags": own.tags, "balancers": balancers, "problems": problems}
-        say(json.dumps(fields, indent=2))
+        say(json.dumps({**fields, "name_note": name_note}, indent=2))
     else:
         say(f"{own.node} is a member of the cluster, as {own.name} at {own.endpoint}")
+        if name_note:
+            say(name_note)
         say(f"tags: {' '.join(_pairs(own.tags))}")
         for line in [f"{name}: {verdict}" for name, verdict in verdicts.items()] or problems:
             say(line)
@@ -100,8 +101,14 @@ def tag(options: argparse.Namespace) -> None:
 def add_service(options: argparse.Namespace) -> None:
     """Announce another service of this machine, and wait until it is served. A failure restores the tags."""
     agent, name = machine.local_agent(), options.service
-    own, tags = agent.own(), {f"service.{name}": "yes", f"port.{name}": str(options.port)}
-    joining.require_answer(split_endpoint(own.endpoint, GOSSIP_PORT)[0], options.port)
+    own, ports = agent.own(), options.port
+    tags = {
+        f"service.{name}": "yes",
+        f"port.{name}": str(ports[0]),
+        f"{PORT_COUNT}.{name}": port_range.count_tag(ports),
+    }
+    for port in ports:
+        joining.require_answer(own.address, port)
     is_drained = any(own.state(key) != "ready" for key in ("state", own_state.state_tag(name)))
     agent.change_tags(tags)
     try:
@@ -114,7 +121,7 @@ def add_service(options: argparse.Namespace) -> None:
     except BaseException:
         agent.change_tags({key: own.tags.get(key) for key in tags})
         raise
-    say(f"{own.node} serves {name} on port {options.port}")
+    say(f"{own.node} serves {name} on port {port_range.shown(ports)}")
 
 
 def _pairs(tags: Mapping[str, str]) -> list[str]:
@@ -127,12 +134,6 @@ def _duration(text: str, unit: str = "s") -> float:
     if not (found := re.fullmatch(rf"([0-9]{{1,9}}(?:\.[0-9]*)?|\.[0-9]+) *({units})?", text.strip().lower())):
         raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 90, 90s, 5m, 2h or 7d")
     return float(found[1]) * SECONDS[(found[2] or unit)[0]]
-
-
-def _port(text: str) -> int:
-    if (port := port_of(text.strip().lower().removeprefix(":").removesuffix("/tcp"))) is None:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a port from 1 to 65535")
-    return port
 
 
 def _host_address(text: str) -> str:
@@ -160,12 +161,17 @@ def _parser() -> argparse.ArgumentParser:
     entering.add_argument(
         "--role", required=True, type=str.strip, help="the tag that a service of the balancer matches"
     )
-    entering.add_argument("--port", type=_port, help="the port of the web server")
+    entering.add_argument(
+        "--port", type=port_range.parse, help="the port of the web server, or a range such as 3001-3004"
+    )
     for key, what in (("hosts", "host names"), ("paths", "path prefixes")):
         declares = f"declare the service ROLE with these {what}, separated by commas; repeatable"
         entering.add_argument(f"--{key}", action="append", metavar="LIST", help=declares)
+    entering.add_argument(
+        "--exact-name", action="store_true", help="keep the node's name, without a suffix, while its address stays"
+    )
     creating = command("create", joining.create, "begin a cluster; `rosterd init` does it on the first balancer")
-    creating.set_defaults(role=BALANCER, port=None, hosts=None, paths=None)
+    creating.set_defaults(role=BALANCER, port=None, hosts=None, paths=None, exact_name=False)
     for one in (entering, creating):
         one.add_argument("--name", type=str.strip, help="the node's name [default: the host name]")
         one.add_argument("--address", type=_host_address, help="its address in the cluster [default: detected]")
@@ -183,7 +189,7 @@ def _parser() -> argparse.ArgumentParser:
     tagging.add_argument("--delete", action="append", default=[], metavar="KEY", help="delete a tag; repeatable")
     adding = command("service", add_service, "serve another service, on its own port")
     adding.add_argument("service", type=_service_name, metavar="NAME", help="its name in the balancer's settings")
-    adding.add_argument("--port", type=_port, required=True, help="its port on this machine")
+    adding.add_argument("--port", type=port_range.parse, required=True, help="its port on this machine, or a range")
     leaving = command("leave", leave, "drain, wait until the node is idle, and leave the cluster for good")
     leaving.add_argument("--force", action="store_true", help="leave at once; requests may fail")
     timeouts = {

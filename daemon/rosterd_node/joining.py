@@ -19,7 +19,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from rosterd_node import declaration, machine, own_state
+from rosterd_node import declaration, exact_name, machine, own_state, port_range, renaming
 from rosterd_node.agent_settings import GOSSIP_PORT, AgentSettingsError, read_settings
 from rosterd_node.console import NotDoneError, say, wait, warn
 from rosterd_node.endpoints import join_endpoint, split_endpoint
@@ -36,7 +36,7 @@ from rosterd_node.membership import (
     variables_of,
 )
 from rosterd_node.own_address import is_found_by_serf, is_private, outer_addresses, own_address
-from rosterd_node.tags import LISTS, parse_tags, require_room
+from rosterd_node.tags import LISTS, PORT_COUNT, parse_tags, require_room
 from rosterd_node.verdicts import NO_SERVICE, Verdict, has_no_service, not_back
 
 STATS_PORT = 1936
@@ -59,8 +59,8 @@ def create(options: argparse.Namespace) -> None:
 def join(options: argparse.Namespace) -> None:
     """Join a cluster, and wait until its balancers serve this machine."""
     token = _read_token(options.token)
-    if options.port:
-        require_answer(_address(options, token.seeds) or "127.0.0.1", options.port)
+    for port in options.port or ():
+        require_answer(_address(options, token.seeds) or "127.0.0.1", port)
     _require_seed(token.seeds)
     _set_up(_node(options, token.seeds, token.key), options)
 
@@ -87,13 +87,17 @@ def _node(options: argparse.Namespace, seeds: tuple[str, ...], key: str) -> Node
     if options.address is None and address and is_found_by_serf(address):
         address = None
     name = options.name or socket.gethostname()
-    return Node(name, options.role, options.port, address, seeds, key, _tags(options))
+    port = options.port[0] if options.port else None
+    return Node(name, options.role, port, address, seeds, key, _tags(options))
 
 
 def _tags(options: argparse.Namespace) -> dict[str, str]:
-    """Return the tags of `--tag`, `--hosts` and `--paths`."""
+    """Return the tags of `--tag`, `--hosts` and `--paths`, and that of a range of ports."""
     routes = [f"{key}={','.join(values)}" for key in LISTS if (values := getattr(options, key))]
     tags = parse_tags([*options.tag, *routes])
+    count = port_range.count_tag(options.port) if options.port else None
+    if count and tags.setdefault(PORT_COUNT, count) != count:
+        raise NotDoneError(f"--port has {count} ports, and --tag says {PORT_COUNT}={tags[PORT_COUNT]}: remove the tag")
     if routes:
         declaration.check({**tags, "role": options.role})
     else:
@@ -114,19 +118,29 @@ def _address(options: argparse.Namespace, seeds: tuple[str, ...]) -> str | None:
 
 
 def _set_up(node: Node, options: argparse.Namespace) -> None:
-    """Write the files, start the agent, and wait until the cluster has the node. A failure restores what was there."""
+    """Make this machine the node. It keeps the tags and the exact name of an earlier join."""
     _check(node)
     if options.dry_run:
+        if options.exact_name:
+            node = replace(node, exact_name_at=_address(options, node.seeds))
         sys.stdout.writelines(file.shown for file in files_of(node))
         return
     if SETTINGS.exists():
-        machine.local_agent()  # a damaged or newer file is not replaced
+        present = machine.local_agent().settings  # a damaged or newer file is not replaced
+        if present["NODE"] == node.name:
+            node = replace(node, exact_name_at=present.get(exact_name.VARIABLE))
     if machine.is_member() and not _needs_other_key(node):
-        _join_again(node)
+        _join_again(node, options)
         return
-    if node.tags:
-        node = replace(node, tags={**machine.saved_tags(), **node.tags})
+    saved = machine.saved_tags()
+    if changes := _tag_changes(node, saved):
+        node = replace(node, tags={key: value for key, value in {**saved, **changes}.items() if value is not None})
         _check(node)
+    _start(node, options)
+
+
+def _start(node: Node, options: argparse.Namespace) -> None:
+    """Write the files, start the agent, and wait until the cluster has the node. A failure restores what was there."""
     machine.require_no_other_agent()
     runs_debian_unit = machine.systemctl("is-enabled", "--quiet", DEBIAN_UNIT) == 0
     before, starts = machine.present_files(), machine.systemctl("is-enabled", "--quiet", UNIT) == 0
@@ -136,8 +150,10 @@ def _set_up(node: Node, options: argparse.Namespace) -> None:
         machine.write(files_of(node, read_own(SETTINGS) if SETTINGS.exists() else ""))
         machine.start_agent()
         _wait_for_cluster(node)
+        if options.exact_name:
+            renaming.take_name()
         began = time.monotonic()
-        is_accepted = node.port is not None and _wait_until_accepted(node, options)
+        is_accepted = node.port is not None and _wait_until_accepted(node, options, "has left again")
     except BaseException:
         machine.tear_down()
         if runs_debian_unit:
@@ -151,12 +167,37 @@ def _set_up(node: Node, options: argparse.Namespace) -> None:
         _wait_for_traffic(node, options, began)
 
 
-def _join_again(node: Node) -> None:
-    if not node.tags or node.tags.items() <= machine.local_agent().own().tags.items():
+def _tag_changes(node: Node, present: Mapping[str, str]) -> dict[str, str | None]:
+    """Return the tags that a join sets, with None for the count of an earlier range that a single port ends."""
+    if node.port is not None and PORT_COUNT in present:
+        return {PORT_COUNT: None, **node.tags}
+    return dict(node.tags)
+
+
+def _join_again(node: Node, options: argparse.Namespace) -> None:
+    """Give a member the exact name and the tags that it lacks."""
+    agent = machine.local_agent()
+    lacks_name = options.exact_name and agent.own().name != node.name
+    if lacks_name:
+        _rename(node, options)
+    present = agent.own().tags
+    changes = _tag_changes(node, present)
+    if any(present.get(key) != value for key, value in changes.items()):
+        agent.change_tags(changes)
+        say(f"{node.name} is a member already; its tags were changed")
+    elif not lacks_name:
         say(f"{node.name} is a member already; nothing was changed")
-        return
-    machine.local_agent().change_tags(node.tags)
-    say(f"{node.name} is a member already; its tags were changed")
+
+
+def _rename(node: Node, options: argparse.Namespace) -> None:
+    """Give a member its exact name. A working server that is none under that name gets a suffix again."""
+    was_accepted = any(verdict.accepts for verdict in machine.local_agent().verdicts().values())
+    began = time.monotonic()
+    with renaming.undone_on_failure():
+        renaming.take_name()
+        is_accepted = was_accepted and _wait_until_accepted(node, options, "has a suffix again")
+    if is_accepted:
+        _wait_for_traffic(node, options, began)
 
 
 def _needs_other_key(node: Node) -> bool:
@@ -213,14 +254,17 @@ def _wait_for_cluster(node: Node) -> None:
 
 def _public_address(node: Node) -> str:
     """Return what an operator has to do about a machine that the whole internet reaches."""
-    ports = f"{GOSSIP_PORT} (TCP and UDP)" + (f" and {node.port}" if node.port else f" and {STATS_PORT} (statistics)")
+    served = f"{STATS_PORT} (statistics)"
+    if node.port:
+        served = port_range.shown(range(node.port, node.port + int(node.tags.get(PORT_COUNT, 1))))
+    ports = f"{GOSSIP_PORT} (TCP and UDP) and {served}"
     return (
         f"{node.address} is a public address: have the firewall open port {ports} for the machines of the cluster "
         "alone, or choose a private address with --address"
     )
 
 
-def _wait_until_accepted(node: Node, options: argparse.Namespace) -> bool:
+def _wait_until_accepted(node: Node, options: argparse.Namespace, consequence: str) -> bool:
     """Wait until one balancer has the node as a working server; return False if none of them can tell."""
     last: dict[str, Verdict] = {}
 
@@ -239,7 +283,7 @@ def _wait_until_accepted(node: Node, options: argparse.Namespace) -> bool:
         raise NotDoneError(declaration.not_made(node.role))
     if problems == [NO_SERVICE]:
         raise NotDoneError(f"no service of the balancer takes the role {node.role}: see `match` in its settings")
-    raise NotDoneError(f"{node.name} is not served, and has left again: {'; '.join(problems)}")
+    raise NotDoneError(f"{node.name} is not served, and {consequence}: {'; '.join(problems)}")
 
 
 def _wait_for_traffic(node: Node, options: argparse.Namespace, began: float) -> None:

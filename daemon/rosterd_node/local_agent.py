@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import subprocess
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rosterd_node import exact_name
 from rosterd_node.declaration import with_protected_mark
 from rosterd_node.membership import RPC_KEY, STATE, Member, balancers_of, parse_members
 from rosterd_node.tags import BALANCER, require_room
@@ -36,7 +38,7 @@ class LocalAgent:
         return parse_members(self._serf("members", "-format=json"))
 
     def own(self, members: Collection[Member] = ()) -> Member:
-        """Return the agent's own member, whose name is new at each start."""
+        """Return the agent's own member, whose name may be new at each start."""
         members = members or self.members()
         try:
             name = self._own_name()
@@ -77,11 +79,7 @@ class LocalAgent:
         members = self.members()
         payload = "/".join(filter(None, (self.own(members).name, service)))
         balancers = balancers_of(members)
-        responses: dict[str, str] = {}
-        for seconds in RESPONSE_WITHIN_S:
-            if any(member.is_alive and member.name not in responses for member in balancers.values()):
-                options = ("-format=json", "-no-ack", f"-tag=role={BALANCER}", f"-timeout={seconds}s")
-                responses |= json.loads(self._serf("query", *options, QUERY, payload))["Responses"]
+        responses = self._ask(balancers.values(), QUERY, payload)
         return {
             printable(name): verdict_in(responses[one.name])
             if one.name in responses
@@ -90,6 +88,22 @@ class LocalAgent:
             else LOST
             for name, one in balancers.items()
         }
+
+    def holders_of(self, name: str) -> list[exact_name.Holder | None]:
+        """Return who has a Serf name, for each balancer that can tell."""
+        holders = []
+        for response in self._ask(balancers_of(self.members()).values(), exact_name.QUERY, name).values():
+            with contextlib.suppress(ValueError, RecursionError):
+                holders.append(exact_name.holder_in(response))
+        return holders
+
+    def _ask(self, balancers: Collection[Member], query: str, payload: str) -> dict[str, str]:
+        responses: dict[str, str] = {}
+        for seconds in RESPONSE_WITHIN_S:
+            if any(member.is_alive and member.name not in responses for member in balancers):
+                options = ("-format=json", "-no-ack", f"-tag=role={BALANCER}", f"-timeout={seconds}s")
+                responses |= json.loads(self._serf("query", *options, query, payload))["Responses"]
+        return responses
 
     def _serf(self, *arguments: str) -> str:
         environ = {**os.environ, "SERF_RPC_AUTH": RPC_KEY.read_text(encoding="utf-8-sig").strip()}

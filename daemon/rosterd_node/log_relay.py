@@ -14,6 +14,7 @@ The file imports nothing of the package and runs with Python 3.9 or newer. Witho
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import stat
@@ -23,17 +24,19 @@ MAX_PIECE = 4096
 STDIN, STDOUT, STDERR = 0, 1, 2
 
 
-def start() -> None:
+def start(watched: str = "", mark: str = "") -> None:
     """Put a relay between this process and its standard output, if that is a pipe or a socket.
 
     Standard error goes the same way. The process keeps its id, so that it can become another program.
+    With a `watched` text there is always a relay, and it creates the file `mark` when a line has that text.
     """
     mode = os.fstat(STDOUT).st_mode
-    if not (stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)):
+    if not (watched or stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)):
         return
     read_end, write_end = os.pipe()
     if os.fork() == 0:
         os.dup2(read_end, STDIN)
+        os.environ.update(LOG_RELAY_WATCHED=watched, LOG_RELAY_MARK=mark)
         # Each other descriptor is closed at the execution. The path names this file, not a command of a user.
         os.execv(sys.executable, [sys.executable, "-I", "-S", __file__])  # noqa: S606
     for descriptor in (STDOUT, STDERR):
@@ -47,10 +50,13 @@ def relay() -> None:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     os.set_blocking(STDOUT, False)
+    watched = os.environb.get(b"LOG_RELAY_WATCHED")
     dropped, rest = 0, b""
     while chunk := os.read(STDIN, 65536):
         *lines, rest = (rest + chunk).split(b"\n")
         for line in lines:
+            if watched and watched in line:
+                _create(os.environ["LOG_RELAY_MARK"])
             dropped = _pass_on(line, dropped)
         if len(rest) >= MAX_PIECE:
             dropped, rest = _pass_on(rest, dropped), b""
@@ -58,6 +64,11 @@ def relay() -> None:
         dropped = _pass_on(rest, dropped)
     if dropped:
         _put(_report(dropped))
+
+
+def _create(path: str) -> None:
+    with contextlib.suppress(OSError):  # a full disk must not end the log
+        os.close(os.open(path, os.O_CREAT | os.O_WRONLY, 0o600))
 
 
 def _pass_on(line: bytes, dropped: int) -> int:

@@ -100,6 +100,11 @@ def start_agent() -> None:
         raise NotDoneError(f"the agent does not start: `journalctl -u {UNIT}` says why")
 
 
+def restart_agent() -> None:
+    if systemctl("restart", UNIT) != 0:
+        raise NotDoneError(f"the agent does not start: `journalctl -u {UNIT}` says why")
+
+
 def tear_down() -> None:
     """Stop the agent, which then leaves the cluster, and remove the files that a join wrote."""
     systemctl("disable", "--now", "--quiet", UNIT)

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from rosterd_node import exact_name
 from rosterd_node.tags import BALANCER
 
 if TYPE_CHECKING:
@@ -23,6 +24,7 @@ TAGS = STATE / "serf-tags.json"
 """The node's tags. The agent keeps the file up to date too, and reads it at each start."""
 LEAVING = STATE / "leaving.json"
 """While `rosterd-node leave` waits: the tags that it has set to `maint`, with their values if it fails."""
+NAME_LOST = STATE / exact_name.LOST_FILE
 ORDER = Path("/etc/systemd/system/rosterd-agent.service.d/stops-first.conf")
 
 VERSION_VARIABLE = "NODE_FILES_VERSION"
@@ -57,6 +59,8 @@ class Node:
     seeds: tuple[str, ...]
     key: str = field(repr=False)
     tags: Mapping[str, str] = field(default_factory=dict)
+    exact_name_at: str | None = None
+    """The address at which its agent has the name without a suffix."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +91,10 @@ class Member:
         return self.tags.get("node") or self.name
 
     @property
+    def address(self) -> str:
+        return self.endpoint.rpartition(":")[0].strip("[]")
+
+    @property
     def is_alive(self) -> bool:
         """True if it can receive a query."""
         return self.status == "alive"
@@ -114,12 +122,13 @@ def variables_of(node: Node) -> dict[str, str]:
         **({"SERVICE_PORT": str(node.port)} if node.port else {}),
         **({"NODE_ADDRESS": node.address} if node.address else {}),
         **({"SERF_JOIN": ",".join(node.seeds)} if node.seeds else {}),
+        **({exact_name.VARIABLE: node.exact_name_at} if node.exact_name_at else {}),
     }
 
 
 def files_of(node: Node, settings: str = "") -> tuple[File, ...]:
     """Return the files that make a machine this node. What an operator has added to the present `settings` stays."""
-    ours = {VERSION_VARIABLE, "SERF_JOIN", *_IDENTITY}
+    ours = {VERSION_VARIABLE, "SERF_JOIN", exact_name.VARIABLE, *_IDENTITY}
     lines = [f"{key}={value}" for key, value in variables_of(node).items()]
     lines += (line for line in settings.splitlines() if line.partition("=")[0].strip() not in ours)
     files = [File(KEYRING, json.dumps([node.key]) + "\n")]
@@ -130,6 +139,12 @@ def files_of(node: Node, settings: str = "") -> tuple[File, ...]:
     if node.port is not None:
         files.append(File(ORDER, STOPS_FIRST))
     return tuple(files)
+
+
+def with_exact_name(settings: str, address: str) -> str:
+    """Return the agent's settings with the address at which it has its exact name."""
+    lines = [line for line in settings.splitlines() if line.partition("=")[0].strip() != exact_name.VARIABLE]
+    return "\n".join([*lines, f"{exact_name.VARIABLE}={address}\n"])
 
 
 def parse_settings(text: str) -> dict[str, str]:
@@ -174,7 +189,7 @@ def parse_members(text: str) -> list[Member]:
 def seeds_of(members: Iterable[Member]) -> tuple[str, ...]:
     """Return the addresses that new nodes should join: those of balancers, which stay longest."""
     alive = (member for member in members if member.is_balancer and member.is_alive)
-    return tuple(member.endpoint.rpartition(":")[0].strip("[]") for member in alive)[:MAX_SEEDS]
+    return tuple(member.address for member in alive)[:MAX_SEEDS]
 
 
 def balancers_of(members: Iterable[Member]) -> dict[str, Member]:

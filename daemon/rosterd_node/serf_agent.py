@@ -3,7 +3,7 @@
 The variables are those of agent_settings.py. Rules:
 
 - Every start is a new incarnation with a name of its own: NODE and a random suffix. Serf would refuse a name that it
-  still holds for alive, and hide for long one that it holds for failed.
+  still holds for alive, and hide for long one that it holds for failed. exact_name.py has the exception.
 - The node's own address is left out of the join list: Serf would join itself and never try again.
 - With a snapshot the agent joins again the members that it knew: the others do not look for a node that has left.
 - Without a gossip key it dials none of them, since a remembered address may be in another cluster by now. Such a
@@ -23,6 +23,7 @@ The variables are those of agent_settings.py. Rules:
 from __future__ import annotations
 
 import errno
+import ipaddress
 import json
 import os
 import secrets
@@ -37,11 +38,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from rosterd_node import log_relay, memory_file, serf_snapshot, state_handler
+from rosterd_node import exact_name, log_relay, memory_file, serf_snapshot, state_handler
 from rosterd_node.agent_settings import GOSSIP_PORT, AgentSettings, AgentSettingsError, read_settings
 from rosterd_node.declaration import PROTECTED, PROTECTIONS, with_protected_mark
 from rosterd_node.endpoints import join_endpoint, split_endpoint
 from rosterd_node.files import write_durably
+from rosterd_node.own_address import own_address
 from rosterd_node.sites import further_sites, split_tag
 from rosterd_node.tags import BALANCER, MAX_BYTES, TagError, encoded_size, fitting, require_room
 
@@ -53,6 +55,7 @@ if TYPE_CHECKING:
 LONGEST_SERVICE_WAIT_S = 10.0
 SERVICE_POLL_S = 0.02
 ADDRESS_POLL_S = 0.5
+LONGEST_ROUTE_WAIT_S = 30.0
 MAX_REMEMBERED = 64
 CONNECT_WITHIN_S = 0.3
 EXIT_SETTINGS = 2
@@ -68,10 +71,10 @@ def agent_config(
 ) -> dict[str, object]:
     """Return Serf's configuration for one incarnation. `join` has addresses of other nodes only.
 
-    A node with a service has `handlers` beside the one for its state.
+    A node with a service has `handlers` beside the one for its state. An empty `suffix` gives the exact name.
     """
     config: dict[str, object] = {
-        "node_name": f"{settings.node}-{suffix}",
+        "node_name": f"{settings.node}-{suffix}" if suffix else settings.node,
         "bind": join_endpoint(settings.address or "0.0.0.0", settings.gossip_port),  # noqa: S104  the documented default
         "rpc_addr": settings.rpc_address,
         "tags_file": str(settings.run / "serf-tags.json"),
@@ -80,7 +83,7 @@ def agent_config(
         "leave_on_terminate": True,
         "retry_join": list(join),
         "retry_interval": "1s",
-        # A node that left never returns under its name, so it need not be remembered for a day; one that failed may
+        # A node that left joins again by itself, so it need not be remembered for a day; one that failed may
         # be on the far side of a broken network, so Serf looks for it longer.
         "tombstone_timeout": "10m",
         "reconnect_timeout": "1h",
@@ -268,6 +271,27 @@ def wait_for_address(address: str) -> None:
         time.sleep(ADDRESS_POLL_S)
 
 
+def keeps_name(settings: AgentSettings) -> bool:
+    """Return whether this start has the node's exact name. If the node has asked for it in vain, say why."""
+    if not settings.exact_name_at:
+        return False
+    address = settings.address or settings.advertise or _wait_for_route(settings.join)
+    if address:
+        address = str(ipaddress.ip_address(address))  # as Serf spells it
+    is_lost = (settings.run / exact_name.LOST_FILE).exists()
+    if reason := exact_name.why_suffix(settings.node, settings.exact_name_at, address, is_lost=is_lost):
+        sys.stderr.write(f"serf agent: {reason}\n")
+    return not reason
+
+
+def _wait_for_route(seeds: Sequence[str]) -> str | None:
+    """Return this machine's address on its route to the seeds. At a boot, DHCP may be later than the agent."""
+    deadline = time.monotonic() + LONGEST_ROUTE_WAIT_S
+    while not (address := own_address(seeds, ())) and time.monotonic() < deadline:
+        time.sleep(ADDRESS_POLL_S)
+    return address
+
+
 class WayBack(NamedTuple):
     """How an agent finds the cluster of the last one, apart from its seeds."""
 
@@ -336,16 +360,23 @@ def main() -> None:
         sys.exit(EXIT_SETTINGS)
     if os.environ.get("NODE_ADDRESS_NOTE") and settings.address:
         wait_for_address(settings.address)
+    is_exact = keeps_name(settings)
+    if is_exact:  # Serf's own choice could be another address
+        settings = replace(settings, advertise=settings.exact_name_at)
     remembered = serf_snapshot.read(settings.snapshot) if settings.snapshot else {}
     if settings.snapshot and not serf_snapshot.renew(settings.snapshot, remembered):
         settings = replace(settings, snapshot=None)
     way = way_back(settings, remembered)
     join = others((*way.listening, *settings.join), own_addresses(settings.address), settings.gossip_port, resolve_host)
-    config_file = write_agent_files(settings.run, agent_config(settings, secrets.token_hex(3), join), tags)
+    suffix = "" if is_exact else secrets.token_hex(3)
+    config_file = write_agent_files(settings.run, agent_config(settings, suffix, join), tags)
     if settings.port is not None:
         wait_for_service(settings.address or "127.0.0.1", settings.port)
     start_rejoining(settings, way)
-    log_relay.start()
+    if is_exact:
+        log_relay.start(exact_name.LOST_LINE, str(settings.run / exact_name.LOST_FILE))
+    else:
+        log_relay.start()
     os.execv(serf, [serf, "agent", f"-config-file={config_file}"])  # noqa: S606  replaces this process by the agent
 
 

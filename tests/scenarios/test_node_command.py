@@ -97,6 +97,23 @@ def test_second_service_has_its_own_port(balancer: Balancer, machine: NodeMachin
         api.kill()
 
 
+def test_range_of_ports_sets_a_count_and_a_single_port_ends_it(balancer: Balancer, machine: NodeMachine) -> None:
+    first = machine.web.port
+    both = f"--port={first}-{first + 1}"
+    assert f":{first + 1} " in machine.join(balancer, both, code=1)
+    copy = WebServer.start(machine.web.address, first + 1)
+    try:
+        machine.join(balancer, both)
+        machine.run("service", "api", both)
+        assert "port_count=2\nport_count.api=2\n" in machine.run("tag")
+        machine.join(balancer)
+        machine.run("service", "api", f"--port={first}")
+        assert "port_count" not in machine.run("tag")
+        machine.run("leave", "--force")
+    finally:
+        copy.kill()
+
+
 def test_join_that_waits_in_vain_names_the_check_and_is_undone(balancer: Balancer, machine: NodeMachine) -> None:
     machine.web.break_checks()
     assert "GET /check returned 503" in machine.join(balancer, "--timeout=4", code=1)

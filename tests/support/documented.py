@@ -302,7 +302,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterd handover",
         "rosterd handover --end",
         "rosterd keys rotate",
-        "rosterd-node join - --role backend --port 3000 <<< TOKEN",
+        "rosterd-node join - --role backend --port 3000 --exact-name <<< TOKEN",
         "rosterd-node leave",
         "rosterd-node drain --wait",
         "rosterd-node ready",
@@ -326,7 +326,6 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "install -d -o root -g root -m 700 /run/rosterd-supervisord",
         "/usr/local/lib/rosterd/bin/supervisord -c /etc/rosterd/supervisord.conf",
         "systemctl daemon-reload",
-        "deluser --system rosterd",
         "cp examples/tcp/rosterd.toml /etc/rosterd/",
     ),
     "tests/packaging/test_upgrade.py runs them, with other places and a daemon that no service manager has started": (

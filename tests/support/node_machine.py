@@ -43,6 +43,7 @@ case "$*" in
     *serf.service) exit 1 ;;
     is-*) runs ;;
     stop*|disable*) ! runs || kill $(cat $pid); while runs; do sleep 0.05; done; rm -f $pid ;;
+    restart*) "$0" stop; "$0" start ;;
     enable*|start*)
         [ ! -e {directory}/broken ] || exit 1
         set -a
@@ -96,9 +97,11 @@ class NodeMachine:
         own = ("--role=backend", f"--port={self.web.port}", "--name=web1", f"--address={self.web.address}")
         return self.run("join", "-", *own, *options, code=code, stdin=token)
 
-    def systemctl(self, action: str) -> None:
-        """Start or stop the agent."""
-        self.spawn("systemctl", action, "rosterd-agent.service").communicate()
+    def systemctl(self, action: str) -> int:
+        """Start, stop or ask for the agent, and return the exit code."""
+        process = self.spawn("systemctl", action, "rosterd-agent.service")
+        process.communicate()
+        return process.returncode
 
 
 @contextmanager

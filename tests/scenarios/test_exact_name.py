@@ -1,0 +1,83 @@
+"""`rosterd-node join --exact-name` with real agents, where two machines want one name. tests/machines has the boots."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from rosterd_node.membership import SETTINGS
+from testbed.balancer import Balancer
+from testbed.polling import until
+from tests.support.node_machine import KEY, NodeMachine, node_machine
+
+
+@pytest.fixture
+def balancer(tmp_path: Path) -> Iterator[Balancer]:
+    with Balancer(tmp_path / "lb", {}, encrypt_key=KEY) as made:
+        made.start()
+        yield made
+
+
+@pytest.fixture
+def first(balancer: Balancer, tmp_path: Path) -> Iterator[NodeMachine]:
+    """The machine that has the name web1."""
+    with node_machine(tmp_path / "first") as made:
+        made.join(balancer, "--exact-name")
+        assert address_of_web1(balancer) == made.web.address
+        yield made
+
+
+@pytest.fixture
+def second(tmp_path: Path) -> Iterator[NodeMachine]:
+    with node_machine(tmp_path / "second") as made:
+        yield made
+
+
+def address_of_web1(balancer: Balancer) -> str:
+    return str(balancer.running_server("web1", "nodes").address)
+
+
+def crash(machine: NodeMachine, balancer: Balancer) -> None:
+    os.kill(int((machine.directory / "pid").read_text()), signal.SIGKILL)
+    until(lambda: balancer.daemon.member("web1")["status"] == "failed", "the failure", 60, every_s=0.5)
+
+
+def test_machine_whose_name_was_taken_meanwhile_serves_with_a_suffix(
+    balancer: Balancer, first: NodeMachine, second: NodeMachine
+) -> None:
+    first.systemctl("stop")
+    second.join(balancer, "--exact-name")
+    with balancer.traffic(rate=10):
+        first.systemctl("start")
+        until(lambda: first.systemctl("is-active") != 0, "the end of the agent that lost", 60, every_s=0.5)
+        first.systemctl("start")  # as systemd does
+        until(lambda: first.web.address in balancer.answering(), "requests to both", 60, every_s=0.5)
+    status = json.loads(first.start("status", "--json").communicate()[0])
+    assert status["name"].startswith("web1-")
+    assert "another machine" in status["name_note"]
+    assert f"alive member at {second.web.address}" in first.join(balancer, "--exact-name", code=1)
+    assert address_of_web1(balancer) == second.web.address
+
+    second.run("leave", "--force")
+    first.join(balancer, "--exact-name")
+    assert address_of_web1(balancer) == first.web.address
+
+
+def test_name_of_a_failed_machine_is_refused(balancer: Balancer, first: NodeMachine, second: NodeMachine) -> None:
+    crash(first, balancer)
+    assert f"failed member at {first.web.address}" in second.join(balancer, "--exact-name", code=1)
+    assert not second.path(SETTINGS).exists()
+    first.join(balancer, "--exact-name")
+    assert address_of_web1(balancer) == first.web.address
+
+
+def test_forget_frees_the_name_of_a_failed_machine(balancer: Balancer, first: NodeMachine, second: NodeMachine) -> None:
+    crash(first, balancer)
+    assert balancer.daemon.command("forget", "web1").returncode == 0
+    second.join(balancer, "--exact-name")
+    assert address_of_web1(balancer) == second.web.address
