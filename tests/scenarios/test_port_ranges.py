@@ -8,6 +8,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 
+from rosterd.errors import NodeError
 from rosterd.model import AdminState
 from testbed.balancer import Balancer
 from testbed.web_server import WebServer
@@ -74,7 +75,7 @@ def test_only_machine_gets_and_changes_its_range_without_a_reload(balancer, copi
         balancer.restart_daemon()
         balancer.wait_ready()
         until_serving(balancer, *PORTS)
-    assert "--force" in run(balancer, "drain", "--local", "web1", code=1)
+    assert "--force" in run(balancer, "drain", "--local", "web1", code=NodeError.exit_code)
     assert re.findall(r"server (web1\S*)", run(balancer, "render")) == PORTS
     copies[1].kill()
     balancer.until(lambda: balancer.daemon.server(PORTS[1]).get("up") is False, "one port to be down")
@@ -98,7 +99,7 @@ def test_machine_is_taken_out_and_put_back_with_all_of_its_ports(balancer, copie
         balancer.until(lambda: f"srv={PORTS[1]}" in balancer.haproxy.ask("show sess"), "a request on the second port")
         run(balancer, "ready", "--local", "web1", "web2")
         balancer.until(lambda: balancer.daemon.server("web2").get("up"), "the other machine to be up")
-        assert "1 in progress" in run(balancer, "drain", "--local", "web1", "--wait", "1", code=1)
+        assert "1 in progress" in run(balancer, "drain", "--local", "web1", "--wait", "1", code=NodeError.exit_code)
         copies[1].release()
         held.result().close()
     run(balancer, "drain", "--local", "web1", "--wait", "20")

@@ -1,4 +1,4 @@
-"""HAProxy 3.0 and 3.2 crash if a server is deleted while its check has a connection with ALPN."""
+"""Servers that HAProxy cannot simply delete."""
 
 import pytest
 
@@ -26,6 +26,8 @@ backend nodes
 
 @pytest.mark.parametrize("keyword", ["check-alpn", "alpn"])
 def test_member_leaves_during_its_check(tmp_path, keyword):
+    """HAProxy 3.0 and 3.2 crash if a server is deleted while its check has a connection with ALPN."""
+
     def status_of_check():
         header, row, *_ = balancer.haproxy.ask("show stat nodes 4 -1").splitlines()
         return dict(zip(header.split(","), row.split(","), strict=False))["check_status"]
@@ -41,3 +43,15 @@ def test_member_leaves_during_its_check(tmp_path, keyword):
         balancer.until(lambda: status_of_check() == "* L7OK", "a further check to begin")
         balancer.remove(web)
         assert balancer.haproxy.workers() == {worker}
+
+
+def test_member_with_resolvers_leaves_by_a_reload(tmp_path):
+    template = FILE.replace("/wait/3", "/").replace("ssl verify none ALPN http/1.1", "resolvers dns")
+    with Balancer(tmp_path, {"services": [{"name": "nodes", "min_servers": 0}]}) as balancer:
+        balancer.edit_template(f"{template}resolvers dns\n    nameserver one {balancer.address}:5353\n")
+        balancer.start()
+        web = balancer.add_web()
+        balancer.wait_served(web)
+        assert balancer.daemon.command("reload").returncode == 0  # so that the server is one from the file
+        balancer.remove(web)
+        assert [each["server"] for each in balancer.daemon.events("runtime.command_rejected")] == [web.name]
