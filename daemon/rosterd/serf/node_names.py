@@ -105,8 +105,8 @@ def find(nodes: Sequence[Node], wanted: Iterable[str]) -> tuple[Node, ...]:
             found[alive[0].name] = replace(alive[0], services=tuple(dict.fromkeys((*meant_before, *services))))
         elif alive:
             are_distinct = len({node.node for node in alive}) == len(alive)
-            names = ", ".join(node.node if are_distinct and node.node != name else node.name for node in alive)
-            problems.append(f"{name!r} is the name of {len(alive)} alive nodes; give one of these: {names}")
+            names = [node.node if are_distinct and node.node != name else node.name for node in alive]
+            problems.append(f"{name!r} is the name of {len(alive)} alive nodes; {choice_among(name, names)}")
         elif meant:
             problems.append(
                 "; ".join(f"{node} is {node.status}, and only an alive node can set its state" for node in meant)
@@ -118,6 +118,14 @@ def find(nodes: Sequence[Node], wanted: Iterable[str]) -> tuple[Node, ...]:
     if problems:
         raise NodeUnknown("\n".join(problems))
     return tuple(found.values())
+
+
+def choice_among(name: str, unique_names: Sequence[str]) -> str:
+    """Return the remedy for a name that several nodes have. One of them may have no other, as beside its clone."""
+    others = ", ".join(each for each in unique_names if each != name)
+    if name not in unique_names:
+        return f"give one of these: {others}"
+    return f"give {others}, or to reach the member {name} itself, first let {others} join with another --name"
 
 
 def one_port_refusal(name: str) -> str:

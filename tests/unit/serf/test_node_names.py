@@ -63,10 +63,11 @@ def test_node_that_is_not_alive_is_refused() -> None:
 
 def test_ambiguous_name_is_refused() -> None:
     """This includes Serf names: a member with the name of another one must not be drained in its place."""
-    for other in row("web1-x9", node="web1"), row("web1"), row("evil", node="web1"):
+    for other in row("web1-x9", node="web1"), row("evil", node="web1"):
         names_shown = ", ".join(sorted(["web1-a1", other.name.decode()]))
         reason = refused(["web1"], WEB1, WEB2, other)
         assert reason == f"'web1' is the name of 2 alive nodes; give one of these: {names_shown}"
+    assert "--name" in refused(["web1"], WEB1, WEB2, row("web1"))
 
 
 def test_all_unknown_names_are_reported_at_once() -> None:
