@@ -18,6 +18,7 @@ from tools.bench.scenarios import (
     startup,
     template,
     throughput,
+    turns,
     wave,
 )
 from tools.bench.scenarios.scenario import Scenario
@@ -41,7 +42,8 @@ SCENARIOS: tuple[Scenario, ...] = (
     live.SCENARIO,
     *check.SCENARIOS,
     agents.SCENARIO,
+    turns.SCENARIO,
 )
 
-ON_REQUEST = ("check", "agents", "rosterd_reload", "static")
+ON_REQUEST = ("check", "agents", "turns", "rosterd_reload", "static")
 """Scenarios and contenders that run only when they are named. They test rosterd or the method, and compare no peer."""

@@ -1,0 +1,48 @@
+"""turns: a join among 10,000 members, beside earlier releases.
+
+Each version has a balancer of its own. They take turns for every join, since the machine's speed varies.
+"""
+
+from __future__ import annotations
+
+import time
+from contextlib import ExitStack
+from functools import partial
+
+from tools.bench.at_rest import SETTLE_S
+from tools.bench.figures import spread
+from tools.bench.place import Place, timed
+from tools.bench.scenarios.scale import started
+from tools.bench.scenarios.scenario import Bench, Results, Scenario
+from tools.bench.versions import versions_for
+
+_PAUSE_S = 0.15
+
+
+def _of_rosterd(bench: Bench) -> Results:
+    members, joins = bench.of(10_000, 10), bench.of(100, 3)
+    with ExitStack() as stack:
+        places: dict[str, Place] = {}
+        for name, release in versions_for(bench, "turns").items():
+            places[name], _ = stack.enter_context(started(bench, members, release=release))
+            places[name].settle()
+        nodes = {name: place.cluster.new_web_servers(joins) for name, place in places.items()}
+        time.sleep(bench.of(SETTLE_S, 0))
+        took: dict[str, list[float]] = {name: [] for name in places}
+        for number in range(joins):
+            for name, place in places.items():
+                took[name].append(_join(place, nodes[name][number]))
+                time.sleep(_PAUSE_S)
+        return {
+            f"turns/{name}": {**spread(took[name], 0.5, 0.9, prefix="join_"), "version": place.cluster.daemon.version()}
+            for name, place in places.items()
+        }
+
+
+def _join(place: Place, node: str) -> float:
+    return timed(partial(place.cluster.agent.join, node), partial(place.until_weight, node, 100))
+
+
+SCENARIO = Scenario(
+    words=("turns",), results=("turns",), runs={"rosterd": _of_rosterd}, limit_s=240, takes_releases=True
+)
