@@ -226,6 +226,7 @@ def _render(stdin: int, environ: Mapping[str, str]) -> NoReturn:
     """Run as the process that renders, with no open file of the parent except this socket."""
     code = 1
     try:
+        sys.settrace(None)  # it could not save its coverage, and tracing would count against its limit
         gc.freeze()  # no object of the parent may close a descriptor here
         os.dup2(stdin, 0)
         os.closerange(3, os.sysconf("SC_OPEN_MAX"))
@@ -240,6 +241,12 @@ def _render(stdin: int, environ: Mapping[str, str]) -> NoReturn:
         code = 0
     finally:
         _exit_unmeasured(code)
+
+
+def _save_coverage() -> None:
+    """Write what `make coverage` has measured of the imports, or each fork would write all that again."""
+    if "COVERAGE_PROCESS_START" in os.environ:
+        sys.modules["coverage"].Coverage.current().save()
 
 
 if __name__ == "__main__":
@@ -257,10 +264,13 @@ if __name__ == "__main__":
 
     # Files stay compiled as long as a template has them.
     _kept = [server_loops.prepared(with_current_shipped(Template("kept", text))) for text in (SHIPPED_SOURCE, OUTLINE)]
+    _save_coverage()
     gc.freeze()
     gc.enable()
     with socket.socket(fileno=int(sys.argv[1])) as _channel:
         _module = _fork_at_request(_channel)
     if _module == "rosterd":
         subprocess.Popen = _PopenThatForksRenderers
+    if not _module.startswith("rosterd"):
+        sys.settrace(None)  # `make coverage` has nothing to measure in a server of the tests
     _end.run(_module)
