@@ -67,6 +67,7 @@ from rosterd.serf import (
     forget_query,
     host_query,
     maintenance_query,
+    name_query,
     rules_query,
     server_use_query,
     watch_query,
@@ -266,12 +267,15 @@ async def _services_of_host(reconciler: Reconciler, payload: bytes) -> bytes:
     return host_query.response_of({each.name: (*each.hosts, *each.redirect_from) for each in services}, payload)
 
 
-async def _forget(reconciler: Reconciler, missing: MissingSearch, payload: bytes) -> bytes:
+async def _forget(
+    reconciler: Reconciler, missing: MissingSearch, names: name_query.NameHolders, payload: bytes
+) -> bytes:
     name = payload.decode("ascii", "replace")
     response: str = reconciler.catalog.forget(name)
     if response == forget_query.UNKNOWN:
         was_kept = reconciler.forget_machine(name)
-        if await missing.give_up(name) or was_kept:
+        held_name = names.free(name)
+        if await missing.give_up(name) or was_kept or held_name:
             response = forget_query.FORGOTTEN
     reconciler.wake("operator")
     return response.encode()
@@ -358,10 +362,12 @@ def serf_parts(settings: Settings, control: Control) -> Iterator[Part]:
         is_agent_up=lambda: not reconciler.agent.reachability.error,
         retry_s=serf.backoff_first_s,
     )
+    names = name_query.NameHolders(lambda: reconciler.membership.table.entries)
     answers: Mapping[str, Answer] = {
         **balancer_answers(control, impatient_master(settings.proxy)),
         maintenance_query.QUERY: maintenance.answer,
-        forget_query.QUERY: partial(_forget, reconciler, missing),
+        forget_query.QUERY: partial(_forget, reconciler, missing, names),
+        name_query.QUERY: names.answer,
         forget_query.END_NOTES: partial(_end_notes, reconciler),
     }
     yield responder(answers=answers).run
