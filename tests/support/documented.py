@@ -51,7 +51,7 @@ FLOWS: Final[Mapping[str, Flow]] = {
     "start": Flow(Start.NOTHING, ("docs/project/demo.md",)),
     "lab": Flow(Start.NOTHING, ("docs/project/lab.md",)),
     "template": Flow(Start.INSTALLED, ("docs/reference/templates.md",)),
-    "tasks": Flow(Start.INSTALLED, ("docs/setups/rolling.md", "docs/setups/debian.md", "docs/setups/from-haproxy.md")),
+    "tasks": Flow(Start.INSTALLED, ("docs/setups/rolling.md", "docs/setups/debian.md")),
     "examples": Flow(
         Start.NOTHING, ("examples/README.md", *(f"examples/{example}/README.md" for example in _EXAMPLES))
     ),
@@ -308,6 +308,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rosterd-node ready",
         "rosterd-node service api --port 8001",
         "systemctl stop haproxy",
+        "rm -f /run/haproxy/admin.sock",
         "rosterd-node join - --exact-name --role web --port 3000 <<< TOKEN",
         "apt install haproxy serf procps",
         "install -m 644 haproxy.cfg.j2 rosterd.toml supervisord.conf /etc/rosterd/",
