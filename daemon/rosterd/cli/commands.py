@@ -679,11 +679,20 @@ def plan(*, settings: Path | None, members_file: str | None, as_json: bool) -> i
 @app.listed(CONFIGURE, "Print the rendered HAProxy configuration.", click.Command)
 @_settings
 @_members
-def render(*, settings: Path | None, members_file: str | None) -> int:
-    """Print the HAProxy configuration for the members of the running daemon, or for those in a file."""
+@_flag("--static", help="Print your own file for a HAProxy without rosterd, with the present servers as fixed lines")
+def render(*, settings: Path | None, members_file: str | None, static: bool) -> int:
+    """Print the HAProxy configuration for the members of the running daemon, or for those in a file.
+
+    With `--static`, paths in rosterd's folders become those of HAProxy's. Warnings name each file to copy, each server
+    that gets no requests, and the lines to add. Exit code 4 if the template needs the daemon, as the shipped one does.
+    """
     from rosterd.cli.head_start import render_child
 
     with render_child(settings) as child:
+        if static:
+            from rosterd.cli.render_static import render_static
+
+            return render_static(settings, members_file, child)
         from rosterd.cli import dry_run
 
         return dry_run.render(settings, members_file, child)

@@ -17,7 +17,7 @@ from functools import partial
 from ipaddress import ip_address
 from itertools import product
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 import click
 
@@ -95,7 +95,11 @@ from rosterd.system.network import read_addresses
 from rosterd.weights.effective import Facts, weigh
 
 if TYPE_CHECKING:
+    from rosterd.api import schema
     from rosterd.api.schema import DryRun
+
+_NO_STATUS: Final = cast("schema.Status", {})
+"""The status without a daemon. An older daemon lacks fields too, so they are read with `get`."""
 
 
 async def revision_of(loaded: Settings, settings_file: Path | None, renderer: Renderer) -> ConfigRevision:
@@ -135,7 +139,7 @@ def with_shares(
     running: Running,
     services: tuple[ServiceSettings, ...],
     entries: Mapping[str, Entry],
-    status: Mapping[str, Any],
+    status: schema.Status,
 ) -> Desired:
     """Return the desired state with effective weights; `status` is that of the daemon, empty without one.
 
@@ -149,14 +153,15 @@ def with_shares(
     ports = Ports(services)
     backends, forced = list[Backend](), set[ServerKey]()
     for service, plain in zip(services, desired.backends, strict=True):
-        found, row = running.backends.get(service.name, {}), shown.get(service.name, {})
-        order = tuple(map(tuple, (row.get("zone") or {}).get("priorities", ())))
+        found, row = running.backends.get(service.name, {}), shown.get(service.name)
+        zone = row.get("zone") if row else None
+        order = tuple(map(tuple, zone.get("priorities", ()))) if zone else ()
         facts = Facts(
             service, plain, entries, found, zone=tags.get(service.prefer or "", ""), zone_order=order, ports=ports
         )
         backend = weigh(facts, None, 0.0).backend if service.is_adjusted else plain
-        if service.slow_start_s or service.error_limit or row.get("checks_ignored"):
-            known = {server["name"]: server for server in row.get("servers", ())}
+        if service.slow_start_s or service.error_limit or (row and row.get("checks_ignored")):
+            known = {server["name"]: server for server in row["servers"]} if row else {}
             backend = backend.with_servers(dict(_as_they_run(plain, found, known)), ())
         backends.append(backend)
         if service.panic_ratio:
@@ -166,13 +171,14 @@ def with_shares(
 
 
 def _as_they_run(
-    backend: Backend, running: Mapping[str, RunningServer], known: Mapping[str, Mapping[str, Any]]
+    backend: Backend, running: Mapping[str, RunningServer], known: Mapping[str, schema.Server]
 ) -> Iterator[tuple[str, Server]]:
     """Yield the undrained servers whose configured weight is unchanged, with their running weight."""
     for server in backend.servers:
-        seen, row = running.get(server.name), known.get(server.name, {})
-        is_same = 0 < server.weight == row.get("weight")
-        if seen is not None and is_same and (seen.weight > 0 or row.get("weight_reason")):
+        seen, row = running.get(server.name), known.get(server.name)
+        if seen is None or row is None:
+            continue
+        if 0 < server.weight == row["weight"] and (seen.weight > 0 or row.get("weight_reason")):
             yield server.name, server.with_weight(seen.weight)
 
 
@@ -186,15 +192,29 @@ def render(settings_file: Path | None, members_file: str | None, child: RenderCh
 
 
 async def _render(settings_file: Path | None, members_file: str | None, renderer: Renderer) -> int:
+    now = await present(settings_file, members_file, renderer)
+    desired = await renderer.desired(now.revision, now.backends)
+    click.echo(desired.text.encode("utf-8", "surrogateescape"), nl=False)
+    return 0
+
+
+class Present(NamedTuple):
+    """The files on disk with the present servers, and the status of the daemon that has named the members."""
+
+    revision: ConfigRevision
+    backends: tuple[Backend, ...]
+    status: schema.Status
+
+
+async def present(settings_file: Path | None, members_file: str | None, renderer: Renderer) -> Present:
+    """Decide on the servers for the members of the daemon, or of a file."""
     loaded = load_within(settings_file)
     answers = _asked(loaded, members_file)
     revision = await revision_of(loaded, settings_file, renderer)
     table, view, status = _members(revision, members_file, answers)
     revision = _with_declared(_beside_others(revision, table, status), table, view, remembers=members_file is None)
     revision = _with_connect_checks(_with_rollbacks(revision, status), status)
-    desired = await renderer.desired(revision, _decided(revision, table, view, status))
-    click.echo(desired.text.encode("utf-8", "surrogateescape"), nl=False)
-    return 0
+    return Present(revision, _decided(revision, table, view, status), status)
 
 
 def plan(
@@ -243,32 +263,32 @@ async def _plan(
 def check_against_daemon(revision: ConfigRevision) -> None:
     """Raise `SettingsError` if a running daemon would reject these settings because of its members."""
     try:
-        members, status = (wait() for wait in _asked(revision.settings, None))
+        members, status = _received(_asked(revision.settings, None))
         records = records_in(members, revision.settings.admin.listen, lambda *_: None)
     except RosterdError:  # without a daemon, only the files are checked
         return
     _refuse_harm(revision, _table(EMPTY, records, revision.settings), status)
 
 
-def _refuse_harm(revision: ConfigRevision, table: Table, status: Mapping[str, Any]) -> None:
+def _refuse_harm(revision: ConfigRevision, table: Table, status: schema.Status) -> None:
     applied = filter(None, map(_applied_service, status.get("services", ())))
     if harm := harm_to_services(Ports(applied), revision, table):
         raise SettingsError((harm,))
 
 
-def _applied_service(row: Mapping[str, Any]) -> ServiceSettings | None:
+def _applied_service(row: schema.Service) -> ServiceSettings | None:
     """Return as much of a service as decides about its members' servers; None if it has only static ones."""
-    routing = row.get("routing") or {}
-    if "port" not in routing or not routing["match"]:
+    routing = row.get("routing")
+    if not routing or "port" not in routing or not routing["match"]:
         return None
-    keys = {"name": row["name"], "match": routing["match"], "port": routing["port"]}
+    keys: dict[str, Any] = {"name": row["name"], "match": routing["match"], "port": routing["port"]}
     if row.get("source") != "declared":
         return ServiceSettings(**keys)
     pairs = product(routing["hosts"] or [""], routing["paths"] or [""])
     return DeclaredService(**keys, block=0, routes=tuple(Route(host, path.rstrip("/")) for host, path in pairs))
 
 
-def _beside_others(revision: ConfigRevision, table: Table, status: Mapping[str, Any]) -> ConfigRevision:
+def _beside_others(revision: ConfigRevision, table: Table, status: schema.Status) -> ConfigRevision:
     """Return the revision with the balancers of the table; a file of members does not say which one is this."""
     own = status.get("agent", {}).get("address")
     closed = frozenset(each["name"] for each in status.get("services", ()) if each.get("maintenance"))
@@ -289,16 +309,19 @@ def _with_declared(revision: ConfigRevision, table: Table, view: PolicyInput, *,
     return revision
 
 
-def _with_rollbacks(revision: ConfigRevision, status: Mapping[str, Any]) -> ConfigRevision:
+def _with_rollbacks(revision: ConfigRevision, status: schema.Status) -> ConfigRevision:
     """Return the revision without traffic for the canaries that the daemon withholds it from."""
-    rows = (each for each in status.get("services", []) if each.get("rollback") and each["routing"])
-    withheld = {(each["name"], each["rollback"]["percent"]) for each in rows if not each["routing"]["canary_percent"]}
+    withheld = set()
+    for row in status.get("services", ()):
+        rollback, routing = row.get("rollback"), row.get("routing")
+        if rollback and routing and not routing["canary_percent"]:
+            withheld.add((row["name"], rollback["percent"]))
     canaries = (each for each in revision.table.services if each.canary_rollback)
     names = {each.name for each in canaries if (each.name, each.canary_percent) in withheld}
     return revision.with_services(withholding(revision.table, names))
 
 
-def _with_connect_checks(revision: ConfigRevision, status: Mapping[str, Any]) -> ConfigRevision:
+def _with_connect_checks(revision: ConfigRevision, status: schema.Status) -> ConfigRevision:
     """Return the revision with the checks that the daemon has replaced because they got 401."""
     proxy = revision.settings.proxy
     if not status or proxy.check_after_401 != "connect":
@@ -311,7 +334,7 @@ def _with_connect_checks(revision: ConfigRevision, status: Mapping[str, Any]) ->
         return revision
 
 
-def _warn_of_removed_services(revision: ConfigRevision, status: Mapping[str, Any]) -> None:
+def _warn_of_removed_services(revision: ConfigRevision, status: schema.Status) -> None:
     """Warn of each service that the daemon serves and that the settings file no longer has."""
     kept = revision.table.by_name
     for service in status.get("services", []):
@@ -320,7 +343,7 @@ def _warn_of_removed_services(revision: ConfigRevision, status: Mapping[str, Any
             click.echo(f"rosterd: warning: service {service['name']} would be removed, servers: {servers}", err=True)
 
 
-def _steering(revision: ConfigRevision, running: Running, status: Mapping[str, Any]) -> Steering:
+def _steering(revision: ConfigRevision, running: Running, status: schema.Status) -> Steering:
     """Return what the daemon has set for deploys and watches, which an edit leaves as it is."""
     aside = {}
     for service in status.get("services", ()):
@@ -336,7 +359,7 @@ def _installed_text(revision: ConfigRevision) -> str:
     return _text_or_none(ConfigFile(proxy.config_file, proxy.state_dir).read) or ""
 
 
-def _situation(revision: ConfigRevision, desired: Desired, running: Running, status: Mapping[str, Any]) -> PlannerInput:
+def _situation(revision: ConfigRevision, desired: Desired, running: Running, status: schema.Status) -> PlannerInput:
     """Return the planner's input, completed by the daemon's status (empty without a daemon) and the files on disk."""
     proxy = revision.settings.proxy
     file = ConfigFile(proxy.config_file, proxy.state_dir)
@@ -346,8 +369,8 @@ def _situation(revision: ConfigRevision, desired: Desired, running: Running, sta
         for service in status.get("services", [])
         for row in service["leaving"]
     }
-    wanted = (status.get("generations", {}).get("desired") or {}).get("structure")
-    left = status.get("plan", {}).get("left", []) if wanted == desired.structure else []
+    wanted = status.get("generations", {}).get("desired")
+    left = status.get("plan", {}).get("left", []) if wanted and wanted["structure"] == desired.structure else []
     return PlannerInput(
         desired=desired,
         settings=revision.settings,
@@ -360,7 +383,7 @@ def _situation(revision: ConfigRevision, desired: Desired, running: Running, sta
     )
 
 
-def _planned(situation: PlannerInput, status: Mapping[str, Any]) -> Planned:
+def _planned(situation: PlannerInput, status: schema.Status) -> Planned:
     """Return the plan, in which actions that the daemon's HAProxy has already rejected count as rejected."""
     errors = {tuple(row["commands"]): row["error"] for row in status.get("refused", [])}
     planned = next_plan(situation)
@@ -401,13 +424,19 @@ def _asked(loaded: Settings, members_file: str | None) -> tuple[Answer, ...]:
     return tuple(asked(loaded.admin, path) for path in paths)
 
 
+def _received(answers: tuple[Answer, ...]) -> tuple[Mapping[str, Any], schema.Status]:
+    """Wait for the members, which `records_in` validates, and for the status."""
+    members, status = (wait() for wait in answers)
+    return members, cast("schema.Status", status)
+
+
 def _members(
     revision: ConfigRevision, file: str | None, answers: tuple[Answer, ...]
-) -> tuple[Table, PolicyInput, Mapping[str, Any]]:
+) -> tuple[Table, PolicyInput, schema.Status]:
     """Return the members and the view of a file, or of the running daemon together with its status."""
     skipped: dict[str, str] = {}
     if file is None:
-        answer, now = (wait() for wait in answers)
+        answer, now = _received(answers)
         lines = _served_lines(now)
         # A member that serves with an incomplete row (inherited, unseen, quarantined) is kept, as in the daemon.
         known = inherit({name for servers in lines.values() for name in servers}, _NOW)
@@ -422,7 +451,7 @@ def _members(
     records = records_of(_read_members(file), label_of(file), skipped.__setitem__)
     _warn_of_left_out(skipped.items())
     table = _table(EMPTY, records, revision.settings)
-    return table, _view({}), {}
+    return table, _view({}), _NO_STATUS
 
 
 def _read_members(file: str) -> str:
@@ -448,7 +477,7 @@ def _table(known: Table, records: tuple[MemberRecord, ...], settings: Settings) 
     return table
 
 
-def _served_lines(answer: Mapping[str, Any]) -> ServersByBackend:
+def _served_lines(answer: schema.Status) -> ServersByBackend:
     return {
         service["name"]: {
             row["name"]: Server(
@@ -478,9 +507,7 @@ def _manual_states(lines: ServersByBackend) -> Mapping[ServerKey, AdminState]:
     }
 
 
-def _decided(
-    revision: ConfigRevision, table: Table, view: PolicyInput, status: Mapping[str, Any]
-) -> tuple[Backend, ...]:
+def _decided(revision: ConfigRevision, table: Table, view: PolicyInput, status: schema.Status) -> tuple[Backend, ...]:
     services, own, tracked = revision.table, revision.template_servers, revision.tracked_services
     if status and revision.template.uses_nodes:
         view = replace(view, served=with_nodes(view.served, nodes_in(_installed_text(revision))))

@@ -24,7 +24,7 @@ T = TypeVar("T")
 ABSENT: Final = "absent"
 """The digest of a file that does not exist, or cannot be read."""
 
-_BESIDE_CERTIFICATE: Final = (".key", ".ocsp", ".issuer", ".sctl")
+BESIDE_CERTIFICATE: Final = (".key", ".ocsp", ".issuer", ".sctl")
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +71,7 @@ def files_of(reference: Reference) -> list[Path]:
 
 
 def _with_companions(certificate: Reference) -> list[Path]:
-    companions = (certificate.companion(certificate.path, suffix) for suffix in _BESIDE_CERTIFICATE)
+    companions = (certificate.companion(certificate.path, suffix) for suffix in BESIDE_CERTIFICATE)
     return [certificate.path, *filter(stamp_of, companions)]
 
 
