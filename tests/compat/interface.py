@@ -31,6 +31,8 @@ def items(tree):
         readers += (imports_in_images,)
     if (tree / "daemon" / "rosterd_ctl" / "checks" / "kinds.py").exists():  # from 0.9.0 on
         readers += (checks,)
+    if (tree / "daemon" / "rosterd" / "config" / "review" / "kinds.py").exists():  # from 0.10.0 on
+        readers += (findings,)
     return {item for reader in readers for item in reader(tree)}
 
 
@@ -189,6 +191,12 @@ def checks(tree):
     for heading, (check, *_) in rows(reference(tree, "checks.md")):
         if heading == "All checks":
             yield f"check {spans(check)[0]}"
+
+
+def findings(tree):
+    for heading, (finding, *_) in rows(reference(tree, "findings.md")):
+        if heading == "All findings":
+            yield f"finding {spans(finding)[0]}"
 
 
 def labels(tree):

@@ -90,5 +90,5 @@ def test_review_names_the_writes_that_haproxy_repeats(tmp_path, app, frontend, b
         finally:
             haproxy.kill()
     findings = repeated_writes(proxies_in(file.read_text()), meant=())
-    assert {(each.line.split()[1], method) for each in findings for method in WRITES if method in each.text} == repeated
+    assert {(each.line.split()[1], method) for each in findings for method in WRITES if method in each.fact} == repeated
     assert {name for name, _ in repeated} == unsafe

@@ -5,12 +5,10 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-
-import click
 
 from rosterd.admin.http.certificate import certificate_of
 from rosterd.api.problems import OPEN_GOSSIP, SOON_S
@@ -18,13 +16,17 @@ from rosterd.api.status import day_of
 from rosterd.certificates.admission import Admission, uncovered
 from rosterd.certificates.changes import Wanted, covers
 from rosterd.certificates.folder import NOTHING_FOUND
+from rosterd.cli.check_report import USUAL, Options, Report
 from rosterd.cli.dry_run import check_against_daemon, revision_of
 from rosterd.cli.review import review
+from rosterd.compat import OldName
 from rosterd.config.files import load_within
 from rosterd.config.ignored_settings import ignored_settings
 from rosterd.config.older_templates import outdated_lines
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
+from rosterd.config.review.finding import Finding, fact_and_remedy, of_sentences
+from rosterd.config.review.kinds import Kind
 from rosterd.config.review.server_lines import unequal_static_weights
 from rosterd.config.review.sticky_clients import has_own_stickiness
 from rosterd.config.review.unwatched import unwatched_parts
@@ -33,7 +35,6 @@ from rosterd.config.rule_files import ignored_heads
 from rosterd.config.samples import sample_backends
 from rosterd.config.template_types import Loops
 from rosterd.errors import (
-    ProxyError,
     SerfError,
 )
 from rosterd.haproxy_check import check_texts
@@ -55,100 +56,122 @@ AGENT_WITHIN_S = 1.0
 """How long `check` waits for the agent; without a response, it checks the files alone."""
 
 
-def check(settings_file: Path | None, child: RenderChild, *, is_strict: bool = False) -> int:
-    """Read settings and template, and let `haproxy -c` check the rendered text, without servers and with samples.
+def check(settings_file: Path | None, child: RenderChild, options: Options = USUAL) -> int:
+    """Print the findings and the verdict, and return the exit code. An error is raised, also after its JSON."""
+    report = Report(options)
+    template_file = None
+    try:
+        options.check_accepted()
+        loaded = load_within(settings_file)
+        template_file = loaded.proxy.template_file
+        _collect(loaded, settings_file, Renderer(child), report)
+    except Exception as error:
+        report.end_with_error(error, str(settings_file or "settings"), str(template_file or "template"))
+        raise
+    return report.end(template_file)
 
-    With `is_strict`, it is an error too if HAProxy could not start here.
-    """
-    renderer = Renderer(child)
-    loaded = load_within(settings_file)
-    revision = asyncio.run(revision_of(loaded, settings_file, renderer))
+
+def _collect(loaded: Settings, settings_file: Path | None, renderer: Renderer, report: Report) -> None:
+    """Read the template, and let `haproxy -c` check the rendered text, without servers and with samples."""
+    revision = asyncio.run(revision_of(loaded, settings_file, renderer, lambda name: report.add([_deprecated(name)])))
     certificate_of(loaded.admin)
     if loaded.notify.is_on:
         from rosterd.cli.notify import checked_receivers  # noqa: PLC0415  without [notify], none of it is loaded
 
         # No error: upgrades depend on this command, and 0.8.0 has accepted these URLs.
-        _warn(checked_receivers(loaded.notify).misread)
+        report.add(of_sentences(Kind.MISREAD_RECEIVER, checked_receivers(loaded.notify).misread))
     certificates = asyncio.run(Admission().checked(loaded))
     sampled = revision.with_samples()
     samples = [sample_backends(sampled, ()), sample_backends(sampled)]
     texts = [asyncio.run(_text_of(renderer, sampled, backends)) for backends in samples]
     # An error ends the command, so these come first: one run shows all that a file needs.
-    obstacles, warnings = asyncio.run(review(renderer, sampled, is_strict=is_strict))
-    _warn((*obstacles, *warnings))
+    report.add(asyncio.run(review(renderer, sampled, is_strict=report.options.is_strict)))
     revision.check_rules()
     check_against_daemon(revision)
     of_haproxy = check_texts(loaded.proxy, texts, revision.template.source, certificates.copies)
     with suppress(FilesHang):
-        _warn(map(str, read_within(partial(overridden_keys, settings_file))))
+        overridden = read_within(partial(overridden_keys, settings_file))
+        report.add(of_sentences(Kind.OVERRIDDEN_SETTING, map(str, overridden)))
     with suppress(FilesHang, OSError):
-        _warn(read_within(partial(_stale_mounts, settings_file, loaded.proxy.template_file)))
-    _warn(_settings_warnings(revision))
-    _warn(certificate_warnings(loaded, certificates))
-    _warn(_template_warnings(revision, texts[0]))
-    _warn(of_haproxy)
-    loops = Loops(frozenset(sampled.table.by_name), sampled.variables(samples[1]).services)
-    if why := asyncio.run(renderer.separated(sampled, sampled.without_servers, loops)).obstacle:
-        click.echo(f"note: each change renders the whole template, which is slow with thousands of servers: {why}")
-    _note_unwatched(sampled, texts[1])
-    if obstacles:
-        click.echo("rosterd: HAProxy will not start until you remove the causes that are named first above", err=True)
-        return ProxyError.exit_code if is_strict else 0
-    click.echo(f"settings, template {loaded.proxy.template_file} and the configuration made from them are valid")
-    return 0
+        report.add(read_within(partial(_stale_mounts, settings_file, loaded.proxy.template_file)))
+    report.add(_of_settings(revision.settings))
+    report.add(_of_certificates(loaded, certificates))
+    report.add(_of_template(revision, texts[0]))
+    report.add(map(_of_haproxy, of_haproxy))
+    report.add(_slow_render(renderer, sampled, samples[1]))
+    report.add(_unwatched(sampled, texts[1]))
 
 
-def _warn(warnings: Iterable[str]) -> None:
-    for warning in warnings:
-        click.echo(f"rosterd: warning: {warning}", err=True)
+def _deprecated(name: OldName) -> Finding:
+    return Finding(Kind.DEPRECATED_NAME, f"{name.old} is deprecated", f"write {name.new}", place=name.where)
 
 
-def _note_unwatched(revision: ConfigRevision, text: str) -> None:
+def _of_haproxy(warning: str) -> Finding:
+    return Finding(Kind.HAPROXY_WARNING, warning.rstrip("."), "correct that in the template", place="haproxy -c")
+
+
+def _slow_render(renderer: Renderer, revision: ConfigRevision, samples: tuple[Backend, ...]) -> Iterator[Finding]:
+    loops = Loops(frozenset(revision.table.by_name), revision.variables(samples).services)
+    if why := asyncio.run(renderer.separated(revision, revision.without_servers, loops)).obstacle:
+        fact = f"each change renders the whole template, which is slow with thousands of servers: {why}"
+        remedy = "with so many, use a service's servers only in one plain loop"
+        yield Finding(Kind.SLOW_RENDER, fact, remedy, place=revision.template.label)
+
+
+def _unwatched(revision: ConfigRevision, text: str) -> Iterator[Finding]:
     proxy = revision.settings.proxy
     if proxy.watch_all or not revision.template.has_own_lines:
         return
     if parts := dict.fromkeys(unwatched_parts(proxies_in(text), revision.table.by_name, str(proxy.tls_dir))):
-        click.echo(f"note: the status and the alerts do not watch {', '.join(parts)}: set watch_all = true in [proxy]")
+        fact = f"the status and the alerts do not watch {', '.join(parts)}"
+        yield Finding(Kind.UNWATCHED, fact, "set watch_all = true in [proxy]", place=revision.template.label)
 
 
-def _stale_mounts(settings_file: Path | None, template_file: Path) -> list[str]:
-    """Return a warning for each file whose edit the check has not seen."""
+def _stale_mounts(settings_file: Path | None, template_file: Path) -> list[Finding]:
+    """Return a finding for each file whose edit the check has not seen."""
     edited = filter(None, (settings_file, *override_files(os.environ), template_file))
+    cause = "is mounted alone, and the host has replaced it, so this check has read the old file"
+    remedy = "restart the container, and mount the file's folder instead of the file"
     return [
-        f"{each.file} is mounted alone, and the host has replaced it, so this check has read the old file: "
-        "restart the container, and mount the file's folder instead of the file"
+        Finding(Kind.STALE_MOUNT, f"{each.file} {cause}", remedy, place=str(each.file))
         for each in mounts.MountedFiles().stale_among(edited, mounts.TABLE.read_bytes())
     ]
 
 
-def _settings_warnings(revision: ConfigRevision) -> Iterator[str]:
-    settings = revision.settings
+def _of_settings(settings: Settings) -> Iterator[Finding]:
+    services = settings.services
     for variable in ignored_variables():
-        yield f"{variable} is ignored: a container platform set it; it is not a setting"
-    yield from ambiguous_ports(settings.services)
-    yield from doubtful_values(settings.services, settings.proxy.last_server_grace_s)
-    yield from unequal_static_weights(settings.services)
-    yield from unintended_default(settings.services, settings.proxy.unrouted)
-    yield from ignored_heads(settings)
+        fact = f"{variable} is ignored: a container platform set it; it is not a setting"
+        yield Finding(Kind.IGNORED_VARIABLE, fact, "if you meant one, write ROSTERD_SECTION__KEY", place=variable)
+    yield from of_sentences(Kind.AMBIGUOUS_PORT, ambiguous_ports(services))
+    yield from of_sentences(Kind.DOUBTFUL_VALUE, doubtful_values(services, settings.proxy.last_server_grace_s))
+    yield from unequal_static_weights(services)
+    for sentence in unintended_default(services, settings.proxy.unrouted):
+        yield Finding(Kind.IMPLICIT_DEFAULT, *fact_and_remedy(sentence), place="proxy.unrouted")
+    yield from of_sentences(Kind.MAINTENANCE_HEADERS, ignored_heads(settings))
     if not settings.policy.networks and asyncio.run(_gossip_is_open(settings)):
-        yield OPEN_GOSSIP
+        yield Finding(Kind.OPEN_GOSSIP, *fact_and_remedy(OPEN_GOSSIP), place="policy.networks")
 
 
-def _template_warnings(revision: ConfigRevision, text: str) -> Iterator[str]:
+def _of_template(revision: ConfigRevision, text: str) -> Iterator[Finding]:
     template, proxy = revision.template, revision.settings.proxy
     services = {each.name: each for each in revision.settings.trial_services}
     sections = (each for each in proxies_in(text) if each.name in services)
     sticky = {each.name for each in sections if has_own_stickiness(each, services[each.name])}
-    yield from ignored_settings(template, revision.settings, sticky_sections=sticky)
+    yield from of_sentences(Kind.IGNORED_SETTING, ignored_settings(template, revision.settings, sticky_sections=sticky))
     if template.may_ignore_lines:
         from rosterd.config.template_engine import ignored_lines  # noqa: PLC0415  most templates need no parser here
 
-        yield from ignored_lines(template)
-    yield from outdated_lines(template, revision.without_servers.default_service)
+        yield from of_sentences(Kind.IGNORED_LINE, ignored_lines(template), usual_remedy="use one of these")
+    outdated = outdated_lines(template, revision.without_servers.default_service)
+    yield from of_sentences(Kind.OUTDATED_ROUTE_TEST, outdated)
     if not reads_server_state(text, str(proxy.server_state_file)):
-        yield (
-            f"{proxy.template_file}: has a server-state-file or load-server-state-from-file line of its own, so "
-            "a reload forgets which servers were down: remove the line, and rosterd adds what is needed"
+        yield Finding(
+            Kind.OWN_STATE_FILE,
+            "has a server-state-file or load-server-state-from-file line of its own, so a reload forgets which "
+            "servers were down",
+            "remove the line, and rosterd adds what is needed",
+            place=str(proxy.template_file),
         )
 
 
@@ -166,20 +189,22 @@ async def _gossip_is_open(loaded: Settings) -> bool:
     return encrypted is False
 
 
-def certificate_warnings(loaded: Settings, found: Wanted) -> tuple[str, ...]:
-    """Return warnings about the certificates that were found."""
+def _of_certificates(loaded: Settings, found: Wanted) -> Iterator[Finding]:
     if not loaded.tls.is_on:
-        return ()
+        return
     files, key = found.files, f"tls.certificates {loaded.tls.certificates}"
     if not files and not loaded.tls.acme:
-        return (f"{key}: {NOTHING_FOUND}",)
-    soon = time.time() + SOON_S
-    expiring = ((each.file, each.expires_at) for each in files if each.expires_at is not None)
+        yield Finding(Kind.MISSING_CERTIFICATE, *fact_and_remedy(NOTHING_FOUND), place=key)
+        return
+    for each in files:
+        if each.expires_at is not None and each.expires_at < time.time() + SOON_S:
+            fact = f"the certificate expires on {day_of(each.expires_at)}"
+            yield Finding(Kind.EXPIRING_CERTIFICATE, fact, "renew it", place=f"{key}/{each.file}")
     names = frozenset(name.lower() for each in files for name in each.names)
-    return (
-        *(f"{key}/{file}: the certificate expires on {day_of(at)}" for file, at in expiring if at < soon),
-        *(warning for host in _hosts(loaded) if not covers(names, host) for warning in uncovered(host, loaded.acme)),
-    )
+    for host in (host for host in _hosts(loaded) if not covers(names, host)):
+        for sentence in uncovered(host, loaded.acme):
+            place, _, fact = sentence.partition(": ")
+            yield Finding(Kind.MISSING_CERTIFICATE, fact, "a file in tls.certificates can cover it", place=place)
 
 
 def _hosts(loaded: Settings) -> Iterator[str]:

@@ -652,14 +652,26 @@ def roll(
 @app.listed(CONFIGURE, "Validate the settings and the template.", click.Command)
 @_settings
 @click.option("--strict", is_flag=True, help="Exit with code 6 also if HAProxy could not start on this machine.")
-def check(*, settings: Path | None, strict: bool) -> int:
-    """Validate settings and template, and run `haproxy -c` on the rendered configuration, with and without servers."""
+@_flag("--fail-on-warning", help="Exit with code 1 if there is a warning")
+@click.option(
+    "--accept", "accepted", metavar="ID", multiple=True, help="Leave out the findings with this id; repeatable"
+)
+@_json
+def check(
+    *, settings: Path | None, strict: bool, fail_on_warning: bool, accepted: tuple[str, ...], as_json: bool
+) -> int:
+    """Validate settings and template, and run `haproxy -c` on the rendered configuration, with and without servers.
+
+    Each warning ends with its id. `--json` prints the findings also if the check fails.
+    """
     from rosterd.cli.head_start import render_child
 
     with render_child(settings) as child:
         from rosterd.cli import check as file_check
+        from rosterd.cli.check_report import Options
 
-        return file_check.check(settings, child, is_strict=strict)
+        options = Options(is_strict=strict, fails_on_warning=fail_on_warning, accepted=accepted, as_json=as_json)
+        return file_check.check(settings, child, options)
 
 
 @app.listed(CONFIGURE, "Show what would change in HAProxy, and why.", click.Command)
@@ -851,7 +863,7 @@ def rotate(
     return (gossip_keys.show_rotation if dry_run else gossip_keys.rotate)(settings, keyring, timeout, without)
 
 
-@app.listed(DEPLOY, "Remove a declared service that has no members.", click.Command)
+@app.listed(DEPLOY, "Remove a declared service without members, or a failed node.", click.Command)
 @click.argument("service")
 @_settings
 @_reason
@@ -859,8 +871,8 @@ def forget(*, service: str, settings: Path | None, reason: str) -> int:
     """Make every balancer give up the routes of SERVICE, which it would keep for a day after its last member.
 
     SERVICE is its name or one of its host names. Exit code 1 if it still has members, no balancer has it, or one
-    does not respond. With the name of a missing node instead, the balancers stop looking for that node, and end
-    the manual state that they keep for it.
+    does not respond. With the name of a failed node instead, the balancers remove its servers, stop looking for it,
+    and end the manual state that they keep for it.
     """
     from rosterd.cli import forget
 

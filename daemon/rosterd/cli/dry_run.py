@@ -28,6 +28,7 @@ from rosterd.certificates.admission import Admission
 from rosterd.certificates.automatic import name_in
 from rosterd.certificates.changes import Copies, CopyChange, changes_of_haproxy, file_of
 from rosterd.certificates.keeper import loaded_certificates, read_copies
+from rosterd.compat import OldName
 from rosterd.config.files import Sources, load_within, template_within
 from rosterd.config.harmful_edits import harm_to_services
 from rosterd.config.last_good import check_state_dir
@@ -102,7 +103,16 @@ _NO_STATUS: Final = cast("schema.Status", {})
 """The status without a daemon. An older daemon lacks fields too, so they are read with `get`."""
 
 
-async def revision_of(loaded: Settings, settings_file: Path | None, renderer: Renderer) -> ConfigRevision:
+def _warn_of_old_name(name: OldName) -> None:
+    click.echo(f"rosterd: warning: {name}", err=True)
+
+
+async def revision_of(
+    loaded: Settings,
+    settings_file: Path | None,
+    renderer: Renderer,
+    warn: Callable[[OldName], None] = _warn_of_old_name,
+) -> ConfigRevision:
     """Combine settings with the template that they name, and warn of old names in both.
 
     Raises:
@@ -113,7 +123,7 @@ async def revision_of(loaded: Settings, settings_file: Path | None, renderer: Re
     text = template_within(sources)
     with suppress(FilesHang):
         for name in read_within(partial(sources.old_names, text)):
-            click.echo(f"rosterd: warning: {name}", err=True)
+            warn(name)
         read_within(partial(check_state_dir, loaded.proxy.state_dir))
     return await renderer.revision(with_rule_files(loaded), text.template())
 

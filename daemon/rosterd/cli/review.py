@@ -7,21 +7,20 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Address
-from typing import NamedTuple
 
 from rosterd.config.renderer import Renders
+from rosterd.config.review.finding import Finding, fact_and_remedy
 from rosterd.config.review.host_names import fatal_names, needed_names
 from rosterd.config.review.join_reloads import join_reloads
+from rosterd.config.review.kinds import Kind
 from rosterd.config.review.lost_values import lost_values, samples_with
 from rosterd.config.review.old_lines import differences
 from rosterd.config.review.overridden_lines import overridden_description, overridden_json_log
-from rosterd.config.review.proxies import Finding
 from rosterd.config.review.repeated_writes import repeated_writes
 from rosterd.config.review.server_lines import fixed_choices, second_writer, unequal_weights
 from rosterd.config.review.sticky_clients import cutting_drains, missing_cookies, moving_clients
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.samples import sample_backends
-from rosterd.config.template import Template
 from rosterd.config.template_rules import place_of_line
 from rosterd.config.template_variables import SAMPLES
 from rosterd.errors import ProxyError, TemplateError
@@ -29,8 +28,9 @@ from rosterd.haproxy_check import master_of
 from rosterd.model import Desired
 from rosterd.proxy.config_check import version_of_binary
 from rosterd.proxy.config_text.proxies import Proxy, proxies_in
+from rosterd.proxy.config_text.start_requirements import Line
 from rosterd.proxy.runtime_api.master import Version, version_of
-from rosterd.proxy.start_forecast import competitors, lost_logs, start_problems
+from rosterd.proxy.start_forecast import competitors, lost_logs, missing_addresses, start_problems
 from rosterd.settings import ProxySettings, ServiceSettings
 from rosterd.system.file_reader import FilesHang, read_within
 from rosterd.system.resolver import followed_names
@@ -41,39 +41,27 @@ _NEWCOMER = replace(SAMPLES[0], name="sample-new", id=4, address=IPv4Address("19
 """It sorts before the samples, and so moves each of them to another position."""
 
 
-class Review(NamedTuple):
-    """The findings, each with its place in the template. `obstacles` are those with which HAProxy cannot start."""
-
-    obstacles: Sequence[str] = ()
-    warnings: Sequence[str] = ()
-
-
-async def review(renderer: Renders, revision: ConfigRevision, *, is_strict: bool) -> Review:
+async def review(renderer: Renders, revision: ConfigRevision, *, is_strict: bool) -> list[Finding]:
     """Review the template. The shipped one is reviewed only for `sticky = "source"`, and with `is_strict`."""
     template, proxy = revision.template, revision.settings.proxy
     predicts_start = template.has_own_lines or is_strict
     if not predicts_start and all(each.sticky != "source" for each in revision.services):
-        return Review()
+        return []
     version = await version_of_binary(proxy.binary, proxy.validate_timeout_s)
     sampled = await renderer.desired(revision, sample_backends(revision))
-    obstacles: list[Finding] = []
-    warnings: list[Finding] = []
+    findings: list[Finding] = []
     try:
         if predicts_start:
-            obstacles, warnings = read_within(partial(_of_machine, sampled.text, proxy, version_of(version)))
+            findings = read_within(partial(_of_machine, sampled.text, proxy, version_of(version)))
     except FilesHang as error:
         if is_strict:
             raise ProxyError(f"cannot tell whether HAProxy starts: its files were {error}") from error
     proxies = proxies_in(sampled.text)
     if template.has_own_lines:
-        warnings += await _of_own_lines(renderer, revision, proxies, sampled, version)
+        findings += await _of_own_lines(renderer, revision, proxies, sampled, version)
     for section, service in _with_services(proxies, revision):
-        warnings += moving_clients(section, service, version_of(version))
-    return Review(_placed(obstacles, template), _placed(warnings, template))
-
-
-def _placed(findings: Iterable[Finding], template: Template) -> list[str]:
-    return [f"{place_of_line(each.line, template)}: {each.text}" for each in dict.fromkeys(findings)]
+        findings += moving_clients(section, service, version_of(version))
+    return [each._replace(place=place_of_line(each.line, template)) for each in dict.fromkeys(findings)]
 
 
 def _with_services(proxies: Iterable[Proxy], revision: ConfigRevision) -> Iterator[tuple[Proxy, ServiceSettings]]:
@@ -82,19 +70,27 @@ def _with_services(proxies: Iterable[Proxy], revision: ConfigRevision) -> Iterat
             yield proxy, service
 
 
-def _of_machine(text: str, proxy: ProxySettings, version: Version) -> tuple[list[Finding], list[Finding]]:
-    """Return the obstacles to a start, and the warnings."""
+def _of_machine(text: str, proxy: ProxySettings, version: Version) -> list[Finding]:
+    """Return the obstacles to a start, and then the warnings."""
     lines, running = text.split("\n"), master_of(proxy).process_context()
-    problems, warnings = start_problems(text, proxy, running, version), []
+
+    def obstacle(kind: Kind, line: Line, why: str) -> Finding:
+        (number, words), (cause, remedy) = line, fact_and_remedy(why)
+        return Finding(kind, f"{_CANNOT_START} with `{words}`: {cause}", remedy, lines[number - 1])
+
+    obstacles = [obstacle(Kind.CANNOT_START, *each) for each in start_problems(text, proxy, running, version)]
+    obstacles += (obstacle(Kind.MISSING_ADDRESS, *each) for each in missing_addresses(text, running))
+    warnings = []
     for (number, words), port, who, is_sharing in competitors(text, proxy, running, version):
         if is_sharing:
             effect = f"{who} listens on port {port} too, and takes a share of the clients of `{words}`"
-            warnings.append(Finding(f"{effect}: stop it once this balancer runs", lines[number - 1]))
+            warnings.append(Finding(Kind.PORT_SHARED, effect, "stop it once this balancer runs", lines[number - 1]))
         else:
-            problems.append(((number, words), f"{who} has port {port}: stop it before this balancer starts"))
-    warnings += (Finding(why, lines[number - 1]) for (number, _), why in lost_logs(text, proxy))
-    obstacles = [Finding(f"{_CANNOT_START} with `{words}`: {why}", lines[at - 1]) for (at, words), why in problems]
-    return obstacles, warnings
+            why = f"{who} has port {port}: stop it before this balancer starts"
+            obstacles.append(obstacle(Kind.PORT_TAKEN, (number, words), why))
+    for (number, _), why in lost_logs(text, proxy):
+        warnings.append(Finding(Kind.LOST_LOG, *fact_and_remedy(why), lines[number - 1]))
+    return [*obstacles, *warnings]
 
 
 async def _of_own_lines(
@@ -104,7 +100,8 @@ async def _of_own_lines(
     try:
         joined = await renderer.desired(revision, sample_backends(revision, (_NEWCOMER, *SAMPLES)))
     except TemplateError as error:
-        findings.append(Finding(f"cannot be rendered with four servers: {error}"))
+        remedy = "make it work with any number of servers"
+        findings.append(Finding(Kind.JOIN_FAILS, f"cannot be rendered with four servers: {error}", remedy))
     if lost := await _lost_values_by_tag(renderer, revision, proxies):
         findings += (finding for of_tag in lost.values() for finding in of_tag)
         # Without those tags, the samples' lines would seem to lack the options that follow.

@@ -66,9 +66,9 @@ def outdated_lines(template: Template, default_service: str | None) -> Iterator[
             other = _OTHER_TEST.search(line)
             if _SERVICE_IS_SET.search(line):
                 new_line = _SERVICE_IS_SET.sub(_HAS_ROUTE, line.strip())
-                yield f"{cause}. This test keeps its earlier meaning; to say so, write `{new_line}`"
+                yield f"{cause}. This test keeps its earlier meaning: to say so, write `{new_line}`"
             elif other and other["fallback"] != default_service:
-                yield f"{cause}. To test for a request without a route, write `!{{ {_HAS_ROUTE} }}`"
+                yield f"{cause}: to test for a request without a route, write `!{{ {_HAS_ROUTE} }}`"
 
 
 def _beside_shipped_routing(template: Template) -> list[Part]:

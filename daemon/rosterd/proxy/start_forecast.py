@@ -49,7 +49,7 @@ class _Expected(ProcessContext):
 def start_problems(
     text: str, proxy: ProxySettings, running: ProcessContext | None, version: Version
 ) -> list[tuple[Line, str]]:
-    """Return each line with which HAProxy cannot start, and why. A mount that hangs blocks the caller."""
+    """Return each line for which HAProxy lacks a path or a right, and why. A mount that hangs blocks the caller."""
     context, needs = running or _expected_context(proxy), needs_of(text)
     # The unit or the container makes the folders of rosterd's own sockets when it starts.
     made_later = {proxy.runtime_socket.parent, proxy.state_dir}
@@ -60,9 +60,14 @@ def start_problems(
     found = [*path_and_right_problems(needs, context, version), *_owner_problems(needs, context)]
     found += _unreadable_files(text, proxy, context)
     found += foreign_sockets(needs, context)
-    if not context.is_in_other_network:
-        found += listener_problems(needs, held=None)
     return sorted(found)
+
+
+def missing_addresses(text: str, running: ProcessContext | None) -> list[tuple[Line, str]]:
+    """Return each line that listens on an address which this machine lacks, and why."""
+    if running and running.is_in_other_network:
+        return []
+    return list(listener_problems(needs_of(text), held=None))
 
 
 def competitors(

@@ -5,9 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Container, Iterator
 
-from rosterd.config.review.proxies import Finding, Proxy
+from rosterd.config.review.finding import Finding
+from rosterd.config.review.kinds import Kind
 from rosterd.proxy.config_text.diagnostics import advice_for_names
 from rosterd.proxy.config_text.lines import ConfigLine
+from rosterd.proxy.config_text.proxies import Proxy
 
 _HOST_NAME = re.compile(r"(?:(?:ip|tcp)v?[46]?@)?([\w.-]*[A-Za-z][\w.-]*)(?::[+-]?\d*)?")
 _LOCAL = re.compile(r"(.*\.)?localhost\.?")
@@ -34,7 +36,9 @@ def fatal_names(proxy: Proxy, in_dns: Container[str]) -> Iterator[Finding]:
     unfollowed = [name for name, line in names.items() if not proxy.value_of(line, "resolvers")]
     with_resolvers = bool(unfollowed) and all(name in in_dns for name in unfollowed)
     yield Finding(
+        Kind.SERVER_HOST_NAME,
         f"in {proxy.title}, if the name {' or '.join(names)} stops resolving, HAProxy refuses the whole file, and no "
-        f"site is up after a restart: {advice_for_names(with_resolvers=with_resolvers)}",
+        "site is up after a restart",
+        advice_for_names(with_resolvers=with_resolvers),
         next(iter(names.values())).text,
     )

@@ -4,15 +4,22 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from functools import partial
 
-from rosterd.config.review.proxies import Finding, Proxy
+from rosterd.config.review.finding import Finding
+from rosterd.config.review.kinds import Kind
+from rosterd.escaping import first_few
 from rosterd.model import ParsedConfig
 from rosterd.proxy.config_text.add_server import loses_reuse, obstacles
 from rosterd.proxy.config_text.parser import frame_changes
+from rosterd.proxy.config_text.proxies import Proxy
 from rosterd.settings import ReloadSettings
 from rosterd_node.server_keywords import keywords_of
 
 MAX_NAMES = 5
+
+_reloads = partial(Finding, Kind.JOIN_RELOADS)
+"""Causes and effect are of one kind, so that an operator accepts them together."""
 
 
 def join_reloads(
@@ -29,10 +36,15 @@ def join_reloads(
             without_reuse.append(service)
     if without_reuse:
         yield Finding(
+            Kind.NO_CONNECTION_REUSE,
             "until the next reload, this HAProxy opens a connection for each HTTP/2 or FastCGI request to a member "
-            f'that joins {_some(without_reuse)}: use HAProxy 2.8 or newer, or set proxy.apply_mode = "reload"'
+            f"that joins {_some(without_reuse)}",
+            'use HAProxy 2.8 or newer, or set proxy.apply_mode = "reload"',
         )
-    findings = [Finding(f"each join of {_some(names)} reloads HAProxy: {cause}") for cause, names in causes.items()]
+    remedy = "change that in the template, or accept the reloads"
+    findings = [
+        _reloads(f"each join of {_some(names)} reloads HAProxy: {cause}", remedy) for cause, names in causes.items()
+    ]
     findings += _resolved_servers(after)
     if reload.on_text != "warn":
         findings += _dependent_lines(before, after)
@@ -45,8 +57,8 @@ def _resolved_servers(config: ParsedConfig) -> Iterator[Finding]:
     services = {service for (service, _), options in config.options.items() if "resolvers" in keywords_of(options)}
     if services:
         cause = "it cannot delete a server whose line has `resolvers`"
-        remedy = "A member has an address, so write that option only on the lines that have a host name"
-        yield Finding(f"a leave of {_some(sorted(services))} can reload HAProxy: {cause}. {remedy}")
+        remedy = "a member has an address, so write that option only on the lines that have a host name"
+        yield _reloads(f"a leave of {_some(sorted(services))} can reload HAProxy: {cause}", remedy)
 
 
 def _dependent_lines(before: ParsedConfig, after: ParsedConfig) -> Iterator[Finding]:
@@ -55,18 +67,25 @@ def _dependent_lines(before: ParsedConfig, after: ParsedConfig) -> Iterator[Find
     for section, line in added.items():
         keyword = line.partition(" ")[0]
         text = f"each join reloads HAProxy: a `{keyword}` line of {section} depends on which servers there are"
+        remedy = "use what HAProxy looks up at run time, such as `nbsrv` or a map, or accept the reloads"
         if keyword == "server" and section.partition(" ")[2] in services:
-            text += ", and a drain does not reach it. Give that line a service of its own, with the same `match`"
+            text += ", and a drain does not reach it"
+            remedy = "give that line a service of its own, with the same `match`"
         elif keyword == "server" and section.startswith(("backend", "listen")):
-            text += ". To avoid that, make this section a service too, with the same `match`"
-        yield Finding(text, line)
+            remedy = "make this section a service too, with the same `match`"
+        yield _reloads(text, remedy, line)
     for service, backups in after.backups.items():
         if sum((service, name) in after.options for name in backups.rest) > 1:
             cause = "only a reload puts a `backup` server before another one"
-            yield Finding(f"a join of {service} can reload HAProxy: {cause}")
+            yield _reloads(
+                f"a join of {service} can reload HAProxy: {cause}", "if their order matters, accept the reloads"
+            )
     changed = {key[0] for key, options in before.options.items() if after.options.get(key, options) != options}
     if changed:
-        yield Finding(f"a join of {_some(sorted(changed))} can reload HAProxy: it changes the options of other servers")
+        yield _reloads(
+            f"a join of {_some(sorted(changed))} can reload HAProxy: it changes the options of other servers",
+            "let each line depend on its own server alone, or accept the reloads",
+        )
 
 
 def _effect(config: ParsedConfig, proxies: Sequence[Proxy], reload: ReloadSettings) -> Finding:
@@ -75,18 +94,19 @@ def _effect(config: ParsedConfig, proxies: Sequence[Proxy], reload: ReloadSettin
         sessions = f"the TCP sessions of {_some(tcp)}"
     limits = [line for section, line in config.frame if section == "global" and line.startswith("hard-stop-after ")]
     if limits:
-        return Finding(
+        return _reloads(
             f"after each such reload, `{limits[-1]}` cuts the sessions of all backends that are still open, "
-            f"such as {sessions}: choose a time that they do not outlast",
+            f"such as {sessions}",
+            "choose a time that they do not outlast",
             limits[-1],
         )
     at_limit = "further joins wait" if reload.on_worker_limit == "wait" else "the oldest is ended with its sessions"
-    return Finding(
+    return _reloads(
         f"without `hard-stop-after`, each such reload leaves an old worker for open sessions, such as {sessions}. "
-        f"With {reload.max_old_workers} old workers, {at_limit}: see reload.max_old_workers and reload.on_worker_limit"
+        f"With {reload.max_old_workers} old workers, {at_limit}",
+        "see reload.max_old_workers and reload.on_worker_limit",
     )
 
 
 def _some(names: Sequence[str]) -> str:
-    more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
-    return ", ".join(names[:MAX_NAMES]) + more
+    return first_few(names, MAX_NAMES)

@@ -6,11 +6,13 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from itertools import pairwise
 
-from rosterd.config.review.proxies import Finding, Proxy
+from rosterd.config.review.finding import Finding
+from rosterd.config.review.kinds import Kind
 from rosterd.config.review.servers import name_of
 from rosterd.config.template_variables import SAMPLES
 from rosterd.model import Server
 from rosterd.proxy.config_text.lines import ConfigLine
+from rosterd.proxy.config_text.proxies import Proxy
 from rosterd_node.server_keywords import keywords_of, takes_value
 
 _VALUE = "40961"
@@ -28,7 +30,7 @@ def lost_values(tag: str, with_tag: Iterable[Proxy], without_tag: Iterable[Proxy
     for (title, name), line in _server_lines(with_tag).items():
         if bare := bare_lines.get((title, name)):
             for keyword, following in _emptied(line, bare):
-                found.setdefault((title, keyword), Finding(_warning(title, tag, keyword, following), line.text))
+                found.setdefault((title, keyword), _finding(title, tag, keyword, following, line))
     yield from found.values()
 
 
@@ -50,10 +52,12 @@ def _emptied(tagged: ConfigLine, bare: ConfigLine) -> Iterator[tuple[str, str]]:
                 yield keyword, following[keyword]
 
 
-def _warning(title: str, tag: str, keyword: str, following: str) -> str:
+def _finding(title: str, tag: str, keyword: str, following: str, line: ConfigLine) -> Finding:
     effect = f", and HAProxy takes `{following}` for it" if following else ""
     variable = f"server.tags.{tag}" if tag.isidentifier() else f'server.tags["{tag}"]'
-    return (
-        f"in {title}, `{keyword}` loses its value if a member lacks the tag {tag}{effect}: "
-        f'give a default, as in `{keyword} {{{{ {variable} or "VALUE" }}}}`'
+    return Finding(
+        Kind.TAG_WITHOUT_DEFAULT,
+        f"in {title}, `{keyword}` loses its value if a member lacks the tag {tag}{effect}",
+        f'give a default, as in `{keyword} {{{{ {variable} or "VALUE" }}}}`',
+        line.text,
     )

@@ -5,9 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
-from rosterd.config.review.proxies import Finding, Proxy
+from rosterd.config.review.finding import Finding
+from rosterd.config.review.kinds import Kind
 from rosterd.config.review.servers import active, fixed, members, name_of
 from rosterd.proxy.config_text.lines import ConfigLine
+from rosterd.proxy.config_text.proxies import Proxy
 from rosterd.services.servers import static_name
 from rosterd.settings import ServiceSettings
 
@@ -31,27 +33,35 @@ def differences(proxy: Proxy, service: ServiceSettings, proxies: Sequence[Proxy]
     old = [line for line in active(proxy, fixed(proxy)) if name_of(line) not in of_settings]
     if not old or not members(proxy):
         return
-    found = [*_of_ports(proxy, old, service.port, proxies), *_of_options(proxy, old, members(proxy)[0])]
-    for difference in found:
-        yield Finding(f"in {proxy.title}, the loop differs from all old lines: {difference}", proxy.head.heading)
+    found = {
+        Kind.DIFFERENT_PORT: _of_ports(proxy, old, service.port, proxies),
+        Kind.DIFFERENT_OPTIONS: _of_options(proxy, old, members(proxy)[0]),
+    }
+    for kind, of_kind in found.items():
+        for difference, remedy in of_kind:
+            fact = f"in {proxy.title}, the loop differs from all old lines: {difference}"
+            yield Finding(kind, fact, remedy, proxy.head.heading)
 
 
-def _of_options(proxy: Proxy, old: Sequence[ConfigLine], member: ConfigLine) -> Iterator[str]:
+def _of_options(proxy: Proxy, old: Sequence[ConfigLine], member: ConfigLine) -> Iterator[tuple[str, str]]:
     of_old, of_loop = [_options(proxy, line) for line in old], _options(proxy, member)
     lacking = [text for keyword, text in of_old[0].items() if _is_lacking(keyword, of_old, of_loop)]
     if lacking:
         also = ", with their `verify` or `ca-file`" if "ssl" in lacking else ""
-        yield f"it lacks {_listed(lacking)}, which each of them has: write that in the loop too{also}"
+        yield f"it lacks {_listed(lacking)}, which each of them has", f"write that in the loop too{also}"
     is_header_named = any(each in lacking for each in _PROXY_HEADERS)
     if all(map(_sends_header, of_old)) and not _sends_header(of_loop) and not is_header_named:
-        yield "it sends no PROXY header, and each of them does: write their `send-proxy` or `send-proxy-v2` in the loop"
+        yield (
+            "it sends no PROXY header, and each of them does",
+            "write their `send-proxy` or `send-proxy-v2` in the loop",
+        )
     surplus = [
         text
         for keyword, text in of_loop.items()
         if keyword in (*_FLAGS, *_VALUES) and not any(keyword in each for each in of_old)
     ]
     if surplus:
-        yield f"it has {_listed(surplus)}, which none of them has: leave that out, unless the members expect it"
+        yield f"it has {_listed(surplus)}, which none of them has", "leave that out, unless the members expect it"
 
 
 def _sends_header(options: dict[str, str]) -> bool:
@@ -77,18 +87,23 @@ def _listed(options: Sequence[str]) -> str:
     return ", ".join(f"`{each}`" for each in options)
 
 
-def _of_ports(proxy: Proxy, old: Sequence[ConfigLine], port: int, proxies: Sequence[Proxy]) -> Iterator[str]:
+def _of_ports(
+    proxy: Proxy, old: Sequence[ConfigLine], port: int, proxies: Sequence[Proxy]
+) -> Iterator[tuple[str, str]]:
     addresses = [proxy.address_of(line) for line in old]
     ports = {address.rpartition(":")[2] for address in addresses}
     if all(map(_NO_PORT.fullmatch, addresses)):
         has_offset = any(each.startswith(("+", "-")) for each in ports)
         if has_offset or _client_ports(proxy, proxies) - {str(port)}:
             yield (
-                f"they take their port from the client's connection, but a member gets each connection at port {port}: "
-                "for each port, write a section and a service with that `port`"
+                f"they take their port from the client's connection, but a member gets each connection at port {port}",
+                "for each port, write a section and a service with that `port`",
             )
     elif len(ports) == 1 and (theirs := ports.pop()).isdecimal() and int(theirs) != port:
-        yield f"they have port {theirs}, and a member without a tag has {port}: write `port = {theirs}` in the service"
+        yield (
+            f"they have port {theirs}, and a member without a tag has {port}",
+            f"write `port = {theirs}` in the service",
+        )
 
 
 def _client_ports(backend: Proxy, proxies: Sequence[Proxy]) -> set[str]:

@@ -4,16 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from rosterd.config.review.proxies import Finding, Proxy
+from rosterd.config.review.finding import Finding
+from rosterd.config.review.kinds import Kind
 from rosterd.model import ParsedConfig
 from rosterd.proxy.config_text.json_log import is_json_log
+from rosterd.proxy.config_text.proxies import Proxy
 
 
 def overridden_description(config: ParsedConfig) -> Iterator[Finding]:
     for section, line in config.frame:
         if section == "global" and line.startswith("description "):
             remedy = "to keep your text on the statistics page, write it after `stats show-desc`"
-            yield Finding(f"HAProxy shows rosterd's `description` in place of this one: {remedy}", line)
+            yield Finding(
+                Kind.OWN_DESCRIPTION, "HAProxy shows rosterd's `description` in place of this one", remedy, line
+            )
 
 
 def overridden_json_log(proxy: Proxy) -> Iterator[Finding]:
@@ -23,4 +27,9 @@ def overridden_json_log(proxy: Proxy) -> Iterator[Finding]:
             case _ if is_json_log(line):
                 has_json_log = True
             case ["option", "httplog" | "httpslog" | "tcplog" as name, *_] if has_json_log:
-                yield Finding(f"in {proxy.title}, `option {name}` replaces the JSON access log: remove it", line.text)
+                yield Finding(
+                    Kind.JSON_LOG_REPLACED,
+                    f"in {proxy.title}, `option {name}` replaces the JSON access log",
+                    "remove it",
+                    line.text,
+                )

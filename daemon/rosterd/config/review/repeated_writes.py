@@ -8,8 +8,10 @@ from __future__ import annotations
 import re
 from collections.abc import Container, Iterator, Sequence
 
-from rosterd.config.review.proxies import Finding, Proxy
+from rosterd.config.review.finding import Finding
+from rosterd.config.review.kinds import Kind
 from rosterd.proxy.config_text.lines import ConfigLine
+from rosterd.proxy.config_text.proxies import Proxy
 
 GUARD = "http-request disable-l7-retry if !{ method GET HEAD OPTIONS TRACE }"
 
@@ -32,8 +34,9 @@ def repeated_writes(proxies: Sequence[Proxy], meant: Container[str]) -> Iterator
         for backend in replaying:
             if methods := [method for method in _WRITES if _is_repeated(method, frontend, backend)]:
                 yield Finding(
+                    Kind.REPEATED_WRITE,
                     f"through {frontend.title}, a write ({', '.join(methods)}) can be delivered more than once, "
-                    f"because of `retry-on {backend.value('retry-on')}`: "
+                    f"because of `retry-on {backend.value('retry-on')}`",
                     f"make `{GUARD}` the first rule of {backend.title}",
                     frontend.head.heading,
                 )

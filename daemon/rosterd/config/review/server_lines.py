@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from rosterd.config.review.proxies import Finding, Proxy
+from rosterd.config.review.finding import Finding
+from rosterd.config.review.kinds import Kind
 from rosterd.config.review.servers import active, fixed, members, name_of
+from rosterd.proxy.config_text.proxies import Proxy
 from rosterd.services.servers import static_name
 from rosterd.settings import ServiceSettings
 from rosterd.weights.effective import full_weight
@@ -32,18 +34,22 @@ def unequal_weights(proxy: Proxy, service: ServiceSettings) -> Iterator[Finding]
     else:
         remedy = f"`weight = {max(weights.values())}` in the settings of this service, or {remedy}"
     yield Finding(
-        f"in {proxy.title}, {_members_weight(service)}, but {theirs}: for equal shares, write {remedy}",
+        Kind.UNEQUAL_WEIGHTS,
+        f"in {proxy.title}, {_members_weight(service)}, but {theirs}",
+        f"for equal shares, write {remedy}",
         proxy.head.heading,
     )
 
 
-def unequal_static_weights(services: Iterable[ServiceSettings]) -> Iterator[str]:
+def unequal_static_weights(services: Iterable[ServiceSettings]) -> Iterator[Finding]:
     """Yield a warning for each service whose members would get more requests than its `static_servers`."""
     for number, service in enumerate(services):
         if service.static_servers and service.match and full_weight(service) != service.weight:
-            yield (
-                f"services[{number}].weight: with `{service.weighted_by}`, {_members_weight(service)}, but a static "
-                f"server has {service.weight}: for equal shares, write `weight = {full_weight(service)}`"
+            yield Finding(
+                Kind.UNEQUAL_WEIGHTS,
+                f"with `{service.weighted_by}`, {_members_weight(service)}, but a static server has {service.weight}",
+                f"for equal shares, write `weight = {full_weight(service)}`",
+                place=f"services[{number}].weight",
             )
 
 
@@ -58,7 +64,8 @@ def second_writer(proxy: Proxy) -> Iterator[Finding]:
     has_backups = any(proxy.has_flag(line, "backup") for line in proxy.all("server"))
     if not proxy.is_http and has_backups and len(serving) == 1 and active(proxy, members(proxy)):
         yield Finding(
-            f"in {proxy.title}, a member would serve beside {name_of(serving[0])}, the only active server so far: "
+            Kind.SECOND_WRITER,
+            f"in {proxy.title}, a member would serve beside {name_of(serving[0])}, the only active server so far",
             "to keep one writer, write `backup` on the line of every member",
             proxy.head.heading,
         )
@@ -71,7 +78,8 @@ def fixed_choices(proxy: Proxy) -> Iterator[Finding]:
     for rule in proxy.all("use-server"):
         if name_of(rule) not in lasting and "%" not in name_of(rule):
             yield Finding(
-                f"HAProxy refuses `use-server {name_of(rule)}` whenever {proxy.title} lacks that server: "
+                Kind.FIXED_USE_SERVER,
+                f"HAProxy refuses `use-server {name_of(rule)}` whenever {proxy.title} lacks that server",
                 "if a member takes its place, write the rule in the loop, with `{{ server.name }}`",
                 rule.text,
             )

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from rosterd.config.review.proxies import Proxy
 from rosterd.config.template_variables import SAMPLES
 from rosterd.proxy.config_text.lines import ConfigLine
+from rosterd.proxy.config_text.proxies import Proxy
 from rosterd_node.server_keywords import is_disabled
 
 _MEMBERS = frozenset(each.name for each in SAMPLES)

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from rosterd.config.review.proxies import Finding, Proxy
+from rosterd.config.review.finding import Finding
+from rosterd.config.review.kinds import Kind
 from rosterd.config.review.servers import members, name_of
+from rosterd.proxy.config_text.proxies import Proxy
 from rosterd.proxy.runtime_api.master import Version
 from rosterd.settings import ServiceSettings
 
@@ -26,8 +28,10 @@ def missing_cookies(proxy: Proxy) -> Iterator[Finding]:
     if len(set(values)) < len(values):
         cause = "all members have the same value" if all(values) else "no member has a value"
         yield Finding(
+            Kind.MISSING_COOKIE,
             f"{proxy.title} has `cookie {name_of(cookie)}`, but {cause} for it, so sessions do not stay on their "
-            "servers: write `cookie {{ server.node }}` on the server line",
+            "servers",
+            "write `cookie {{ server.node }}` on the server line",
             cookie.text,
         )
 
@@ -37,8 +41,10 @@ def cutting_drains(proxy: Proxy, service: ServiceSettings) -> Iterator[Finding]:
     ends_sessions = any(proxy.value_of(line, "on-marked-down") == "shutdown-sessions" for line in members(proxy))
     if service.sticky == "cookie" and ends_sessions:
         yield Finding(
+            Kind.DRAIN_CUTS_REQUESTS,
             f'in {proxy.title}, a drain cuts the running requests, because of `sticky = "cookie"` in the settings '
-            "together with `on-marked-down shutdown-sessions`: remove one of the two",
+            "together with `on-marked-down shutdown-sessions`",
+            "remove one of the two",
             proxy.head.heading,
         )
 
@@ -59,8 +65,10 @@ def moving_clients(proxy: Proxy, service: ServiceSettings, version: Version) -> 
     else:
         return  # this version has no remedy
     yield Finding(
+        Kind.UNSTABLE_HASH,
         f"in {proxy.title}, clients move to other servers when an agent returns under another name, as rosterd's "
-        f"agents do at each start: {remedy}. That edit moves them once"
+        "agents do at each start without --exact-name",
+        f"{remedy}. That edit moves them once",
     )
 
 

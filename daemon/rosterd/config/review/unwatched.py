@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator
 
-from rosterd.config.review.proxies import Proxy
 from rosterd.model.running import is_internal_backend
+from rosterd.proxy.config_text.proxies import Proxy
 from rosterd_node.server_keywords import keyword_pairs
 
 

@@ -1,0 +1,90 @@
+"""The table of what `rosterd check` finds. Pure.
+
+The ids are public for good. `tools/reference/findings.toml` has their meanings, for the manual.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+
+
+class Level(Enum):
+    """The weight of a finding, from the gravest down. The values are the manual's words."""
+
+    ERROR = "error"
+    OBSTACLE = "warning; error with `--strict`"
+    WARNING = "warning"
+    NOTE = "note"
+
+
+ERROR, OBSTACLE, WARNING, NOTE = Level
+
+
+class Kind(Enum):
+    """A row has the id, the level, and the place in `docs/reference`.
+
+    Never raise the level in a released row: upgrades depend on the exit code.
+    """
+
+    # Errors
+    INVALID_SETTINGS = "invalid-settings", ERROR, "settings.md"
+    INVALID_TEMPLATE = "invalid-template", ERROR, "templates.md#rules"
+    HAPROXY_REFUSES = "haproxy-refuses", ERROR, "templates.md#how-an-edit-is-applied"
+    HAPROXY_UNUSABLE = "haproxy-unusable", ERROR
+    STATE_FORMAT = "state-format", ERROR
+    CHECK_FAILED = "check-failed", ERROR
+
+    # The start on this machine
+    CANNOT_START = "cannot-start", OBSTACLE
+    MISSING_ADDRESS = "missing-address", OBSTACLE
+    PORT_TAKEN = "port-taken", OBSTACLE
+    PORT_SHARED = "port-shared", WARNING
+    LOST_LOG = "lost-log", WARNING
+    STALE_MOUNT = "stale-mount", WARNING
+
+    # Servers and their traffic
+    REPEATED_WRITE = "repeated-write", WARNING
+    SECOND_WRITER = "second-writer", WARNING
+    UNEQUAL_WEIGHTS = "unequal-weights", WARNING, "traffic.md#weights"
+    DIFFERENT_OPTIONS = "different-options", WARNING
+    DIFFERENT_PORT = "different-port", WARNING
+    FIXED_USE_SERVER = "fixed-use-server", WARNING
+    SERVER_HOST_NAME = "server-host-name", WARNING, "templates.md#servers-by-host-name"
+    TAG_WITHOUT_DEFAULT = "tag-without-default", WARNING, "templates.md#tags-of-members"
+    MISSING_COOKIE = "missing-cookie", WARNING
+    DRAIN_CUTS_REQUESTS = "drain-cuts-requests", WARNING, "traffic.md#a-templates-own-cookie"
+    UNSTABLE_HASH = "unstable-hash", WARNING, "templates.md#balancing-by-a-hash"
+    JOIN_RELOADS = "join-reloads", WARNING, "limits.md#options-of-a-server"
+    JOIN_FAILS = "join-fails", WARNING
+    NO_CONNECTION_REUSE = "no-connection-reuse", WARNING
+
+    # Other lines of the template
+    OWN_STATE_FILE = "own-state-file", WARNING, "templates.md#what-a-reload-keeps"
+    OWN_DESCRIPTION = "own-description", WARNING
+    JSON_LOG_REPLACED = "json-log-replaced", WARNING, "templates.md#the-json-access-log"
+    IGNORED_LINE = "ignored-line", WARNING, "templates.md#blocks"
+    OUTDATED_ROUTE_TEST = "outdated-route-test", WARNING, "templates.md#blocks"
+    HAPROXY_WARNING = "haproxy-warning", WARNING
+
+    # Settings
+    IGNORED_SETTING = "ignored-setting", WARNING, "templates.md#change-a-shipped-line"
+    OVERRIDDEN_SETTING = "overridden-setting", WARNING, "settings.md#files-and-variables"
+    IGNORED_VARIABLE = "ignored-variable", WARNING
+    DEPRECATED_NAME = "deprecated-name", WARNING, "../project/upgrade-notes.md#renamed"
+    DOUBTFUL_VALUE = "doubtful-value", WARNING
+    AMBIGUOUS_PORT = "ambiguous-port", WARNING
+    IMPLICIT_DEFAULT = "implicit-default", WARNING, "routing.md"
+    MAINTENANCE_HEADERS = "maintenance-headers", WARNING
+    MISREAD_RECEIVER = "misread-receiver", WARNING
+    OPEN_GOSSIP = "open-gossip", WARNING
+    MISSING_CERTIFICATE = "missing-certificate", WARNING, "certificates.md"
+    EXPIRING_CERTIFICATE = "expiring-certificate", WARNING, "certificates.md"
+
+    # Notes
+    SLOW_RENDER = "slow-render", NOTE, "templates.md#text-that-depends-on-which-servers-there-are"
+    UNWATCHED = "unwatched", NOTE, "../guide/alerts.md#watch-your-whole-configuration"
+
+    def __init__(self, public_id: str, level: Level, page: str = "") -> None:
+        self.id = public_id
+        self.level = level
+        self.page = page

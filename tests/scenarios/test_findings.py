@@ -1,0 +1,190 @@
+"""Each kind of finding of `rosterd check` occurs, and the options for CI decide on the exit code.
+
+One run has many kinds, since each run starts several processes. `integration/test_review.py` tries single rules.
+"""
+
+import json
+import socket
+import subprocess
+import sys
+from contextlib import ExitStack
+
+import pytest
+
+from rosterd.config.review.kinds import Kind
+from testbed.balancer import Balancer
+from testbed.haproxy_process import version_under_test
+from tests.support.certificate import Certificate
+from tests.support.mounting import with_mounts
+from tests.support.rendering import extending
+
+HEAD = """\
+defaults
+    mode http
+    timeout connect 5s
+    timeout client 5s
+    timeout server 5s
+frontend www
+    bind {{ proxy.http_bind }}
+    default_backend nodes
+"""
+
+
+def backend(name, *lines, options=""):
+    loop = f"{{% for server in services.{name}.servers %}}\n{{{{ server.line }}}} {options}\n{{% endfor %}}\n"
+    return "\n".join((f"backend {name}", *lines, loop))
+
+
+PLAIN = HEAD + backend("nodes")
+
+OF_SERVERS = {
+    *("repeated-write", "second-writer", "unequal-weights", "different-options", "different-port", "fixed-use-server"),
+    *("server-host-name", "tag-without-default", "missing-cookie", "drain-cuts-requests", "unstable-hash"),
+    *("join-reloads", "no-connection-reuse"),
+}
+OF_OTHER_LINES = {
+    *("cannot-start", "missing-address", "lost-log", "own-state-file", "own-description", "json-log-replaced"),
+    *("ignored-line", "haproxy-warning", "join-fails", "ignored-setting", "slow-render", "unwatched"),
+}
+OF_SETTINGS = {
+    *("overridden-setting", "ignored-variable", "deprecated-name", "doubtful-value", "ambiguous-port", "open-gossip"),
+    *("implicit-default", "maintenance-headers", "misread-receiver", "missing-certificate", "expiring-certificate"),
+    "outdated-route-test",
+}
+OF_MACHINE = {"port-taken", "port-shared", "stale-mount"}
+ERRORS = {
+    "invalid-settings": (3, "proxy.retries", {"proxy": {"retries": -1}}),
+    "invalid-template": (4, ".j2:2", {"template": "global\n{{ nothing }}\n"}),
+    "haproxy-refuses": (6, ".j2:2", {"template": f"global\nnonsense\n{PLAIN}"}),
+    "haproxy-unusable": (6, "proxy.binary", {"proxy": {"binary": "/nowhere/haproxy"}}),
+    "state-format": (9, "proxy.state_dir", {"format": "999"}),
+    "check-failed": (2, "check", {"options": ["--accept", "lost-logs"]}),
+}
+
+
+@pytest.fixture
+def balancer(tmp_path):
+    """Only its files are used."""
+    with Balancer(tmp_path) as made:
+        yield made
+
+
+def findings_in(done):
+    """Return the findings of a run with --json by their ids. Each has to be complete."""
+    answer = json.loads(done.stdout)
+    assert answer["passed"] == (done.returncode == 0)
+    for finding in answer["findings"]:
+        assert all(finding[field] for field in ("id", "level", "place", "fact", "remedy")), finding
+    return {finding["id"]: finding for finding in answer["findings"]}
+
+
+def ids_of(balancer):
+    return findings_in(balancer.daemon.command("check", "--json")).keys()
+
+
+def test_each_kind_has_a_case():
+    assert {kind.id for kind in Kind} == {*OF_SERVERS, *OF_OTHER_LINES, *OF_SETTINGS, *OF_MACHINE, *ERRORS}
+
+
+def test_findings_about_servers(balancer):
+    nodes = {"name": "nodes", "sticky": "cookie", "tags": {"slots": "[0-9]+"}}
+    balancer.write_settings({"services": [nodes, {"name": "db", "mode": "tcp"}, {"name": "grpc"}]})
+    old = "server old old.invalid:80 check init-addr last", "use-server old if METH_POST"
+    options = "on-marked-down shutdown-sessions maxconn {{ server.tags.slots }} tfo"
+    balancer.edit_template(
+        HEAD
+        + backend("nodes", "retry-on 503", "cookie S insert", *old, options=options)
+        + backend("db", "mode tcp", "balance source", "server a 192.0.2.8:3000", "server b 192.0.2.9:3000 backup")
+        + backend("grpc", options="proto h2")
+    )
+    mended = {"no-connection-reuse"} if version_under_test() >= (2, 8) else set()
+    assert ids_of(balancer) == (OF_SERVERS - mended) | {"haproxy-refuses"}
+
+
+def test_findings_about_other_lines(balancer):
+    balancer.write_settings({"proxy": {"max_headers": 200}})
+    balancer.edit_template('{% extends "base.j2" %}\n{% block unknown %}{% endblock %}\n')
+    (balancer.directory / "base.j2").write_text(
+        "global\nuid 20000\nlog /nowhere/log local0\ndescription ours\nserver-state-file /dev/null\n"
+        + HEAD
+        + 'bind 192.0.2.77:8080\n{% include "rosterd:json-log" %}\noption httplog\n'
+        + backend("nodes", "# {{ 1 // (4 - services.nodes.servers | length) }}")
+        + "{% block more %}{% endblock %}\nbackend other\nserver a 192.0.2.8:80\n"
+    )
+    assert ids_of(balancer) == OF_OTHER_LINES
+
+
+def test_findings_about_settings(balancer, tmp_path):
+    page, certificates = tmp_path / "page.html", tmp_path / "certificates"
+    page.write_text("HTTP/1.1 503 Unavailable\r\nContent-Type: text/html\r\n\r\n<p>Soon</p>\n")
+    certificates.mkdir()
+    Certificate.make(certificates, "a.test", balancer.address)
+    first = {"name": "a", "hosts": ["a.test"], "match": {"role": "web", "x": "1,2"}, "maintenance_file": str(page)}
+    second = {"name": "b", "hosts": ["b.test"], "match": {"role": "web", "y": "1"}, "port": 81}
+    balancer.write_settings(
+        {
+            "services": [first, second],
+            "proxy": {"retries": 2, "retry": "safe"},
+            "policy": {"networks": []},
+            "tls": {"certificates": str(certificates), "bind": f"{balancer.address}:8443"},
+            "notify": {"urls": ["ntfy://127.0.0.1:1"]},
+        }
+    )
+    balancer.edit_template(extending(frontend="http-request deny if !{ var(txn.service) -m found }"))
+    balancer.daemon.environ = {"ROSTERD_PROXY__RETRIES": "3", "ROSTERD_PORT": "tcp://127.0.0.1:80"}
+    balancer.agent.start()
+    assert ids_of(balancer) == OF_SETTINGS
+
+
+def test_findings_about_the_machine(balancer):
+    balancer.write_settings({"proxy": {"user": "root"}})
+    with ExitStack() as stack:
+        binds = ""
+        for shares in False, True:
+            listener = stack.enter_context(socket.create_server((balancer.address, 0), reuse_port=shares))
+            binds += f"bind {balancer.address}:{listener.getsockname()[1]}\n"
+        balancer.edit_template(HEAD + binds + backend("nodes"))
+        name = balancer.template.name
+        prefix = with_mounts(f"cp {name} source; mount --bind source {name}; sed -i '' source", balancer.directory)
+        command = sys.executable, "-m", "rosterd", "check", "--json", "--settings", balancer.daemon.settings_file
+        done = subprocess.run((*prefix, *command), capture_output=True, text=True, timeout=90, check=False)
+    assert findings_in(done).keys() == OF_MACHINE
+
+
+@pytest.mark.parametrize("error", ERRORS)
+def test_error_is_a_finding_with_its_place(balancer, error):
+    code, place, case = ERRORS[error]
+    balancer.write_settings({"proxy": case.get("proxy", {})})
+    balancer.edit_template(case.get("template", PLAIN))
+    if "format" in case:
+        (balancer.directory / "format-version").write_text(case["format"])
+    done = balancer.daemon.command("check", "--json", *case.get("options", ()))
+    (found,) = findings_in(done).values()
+    assert (done.returncode, found["id"], found["level"]) == (code, error, "error")
+    assert found["place"].endswith(place)
+
+
+WITH_EACH_LEVEL = f"global\nuid 20000\ndescription ours\n{PLAIN}backend other\nserver a 192.0.2.8:80\n"
+
+
+@pytest.mark.parametrize(
+    ("options", "code", "printed"),
+    [
+        ("--fail-on-warning --strict", 6, ["cannot-start", "own-description", "unwatched"]),
+        ("--fail-on-warning --strict --accept cannot-start", 1, ["own-description", "unwatched"]),
+        ("--fail-on-warning --accept own-description", 1, ["cannot-start", "unwatched"]),
+        ("--fail-on-warning --accept own-description --accept cannot-start", 0, ["unwatched"]),
+        ("--accept haproxy-refuses", 2, []),
+    ],
+)
+def test_options_decide_on_the_exit_code(balancer, options, code, printed):
+    balancer.edit_template(WITH_EACH_LEVEL)
+    done = balancer.daemon.command("check", *options.split())
+    assert (done.returncode, done.stdout.endswith("are valid\n")) == (code, code == 0)
+    assert [kind.id for kind in Kind if f" [{kind.id}]\n" in done.stdout + done.stderr] == printed
+
+
+def test_level_says_what_has_failed_the_check(balancer):
+    balancer.edit_template(WITH_EACH_LEVEL)
+    found = findings_in(balancer.daemon.command("check", "--json", "--strict"))
+    assert [each["level"] for each in found.values()] == ["error", "warning", "note"]
