@@ -72,6 +72,7 @@ nav:
       - Access: docs/reference/access.md
       - Hosts: docs/reference/hosts.md
       - Templates: docs/reference/templates.md
+      - What check finds: docs/reference/findings.md
       - Monitoring: docs/reference/monitoring.md
       - Prometheus and Grafana: docs/monitoring/README.md
       - Metrics: docs/reference/metrics.md

@@ -2,7 +2,7 @@
 
 - `docs/reference/settings.md`, from the settings classes;
 - `docs/reference/metrics.md`, from the metrics themselves;
-- the commands, checks, labels, log events and exit codes in `docs/reference` (`tools/reference`);
+- the commands, checks, findings, labels, log events and exit codes in `docs/reference` (`tools/reference`);
 - `daemon/rosterd/admin/openapi.json`, from the shapes of the answers;
 - the diagram of the Serf session in `docs/project/design.md`, from its transition table;
 - the results in `docs/project/benchmark.md`, from `docs/bench/results.json`;
@@ -36,7 +36,7 @@ from tools import openapi
 from tools.bench import page as bench_page
 from tools.guide_page import guide_page
 from tools.man_page import ctl_man_page, man_page
-from tools.reference import checks, commands, exit_codes, labels, log_events
+from tools.reference import checks, commands, exit_codes, findings, labels, log_events
 
 TREE: Final = Path(__file__).resolve().parents[1]
 DOCS: Final = TREE / "docs"
@@ -365,6 +365,7 @@ _PARTS: Final[Mapping[str, Mapping[str, Callable[[], str]]]] = {
     "project/design.md": {"session diagram": session_diagram},
     "project/benchmark.md": {"results": bench_page.section},
     "reference/checks.md": {"checks": checks.section},
+    "reference/findings.md": {"findings": findings.section},
     "reference/labels.md": {"site labels": labels.of_site, "container labels": labels.of_container},
 }
 """Pages of which only parts are generated."""

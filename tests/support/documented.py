@@ -291,6 +291,12 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rm -r /etc/rosterd /etc/rosterd-node /var/lib/rosterd /var/lib/rosterd-node",
         "PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx uninstall rosterd",
     ),
+    "tests/machines/test_own_file.py runs them on a booted balancer": (
+        "rosterd render --static >/etc/haproxy/haproxy.cfg.new",
+        "haproxy -c -f /etc/haproxy/haproxy.cfg.new &&",
+        "mv --backup /etc/haproxy/haproxy.cfg.new /etc/haproxy/haproxy.cfg &&",
+        "apt purge rosterd-node rosterd",
+    ),
     "changes the machine: packages, services, users, files outside the project": (
         "apt install ./rosterd_*.deb ./rosterd-node_*.deb",
         "apt install ./rosterd-node_*.deb",
