@@ -80,6 +80,26 @@ _EVENT: Final = {
     },
     "additionalProperties": True,
 }
+_TARGET_GROUP: Final = {
+    "title": "TargetGroup",
+    "description": "One server of a member.",
+    "type": "object",
+    "required": ["targets", "labels"],
+    "properties": {
+        "targets": {"type": "array", "items": {"type": "string"}, "description": "Its address and port."},
+        "labels": {
+            "type": "object",
+            "description": "These labels, and `__meta_rosterd_tag_NAME` for its tags that `services.tags` names.",
+            "properties": {
+                "__meta_rosterd_service": {"type": "string"},
+                "__meta_rosterd_server": {"type": "string"},
+                "__meta_rosterd_node": {"type": "string"},
+                "__meta_rosterd_state": {"type": "string", "enum": [*server_rows.STATES]},
+            },
+            "additionalProperties": {"type": "string"},
+        },
+    },
+}
 _LAST_SEEN: Final = {
     "in": "header",
     "name": "Last-Event-ID",
@@ -209,6 +229,16 @@ def _of_balancer(shapes: dict[str, Any]) -> dict[str, Any]:
             others=not_ready | {"404": {"description": "The settings have no service of this name."}},
         ),
         "/metrics": _metrics(),
+        "/v1/targets": _get(
+            "The members' servers, for Prometheus' HTTP service discovery.",
+            _said("The servers, in any state.", _JSON, {"type": "array", "items": _TARGET_GROUP}),
+            parameters=[_SERVICE | {"description": "List only the servers of this service."}],
+            others={
+                "400": {"description": "The request has another parameter, or several services."},
+                "404": {"description": "There is no service of this name."},
+                "503": {"description": "The balancer is not ready, so the list may be incomplete."},
+            },
+        ),
     }
 
 

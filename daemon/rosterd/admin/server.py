@@ -45,6 +45,7 @@ from rosterd.admin.metrics import FORMATS, Collected, Format, MetricsCollector, 
 from rosterd.admin.problem_watch import find_problems
 from rosterd.admin.sources import BalancerView, DataSources, Overviews
 from rosterd.admin.tables import MemberTable, OfHAProxy, StatusTable, TableRoute, table_route
+from rosterd.admin.targets import targets_route
 from rosterd.admin.traffic import traffic_answer
 from rosterd.api import wording
 from rosterd.api.explain import explanation
@@ -89,6 +90,7 @@ class SharedResponses:
         self._sources = sources
         self.balancers = BalancerView(sources)
         self._overviews = Overviews(sources, self.balancers)
+        self.overview = self._overviews.latest
         self._closing = AsyncExitStack()
         self._closing.push_async_callback(self.balancers.close)
         self._servers = servers = StatusTable(sources, self._overviews)
@@ -200,6 +202,7 @@ def application(
             *_explain_routes(sources, throttle),
             *_shared_routes(sources, shared, throttle, Sender(limiter)),
             _page_route(sources, shared, throttle, Sender(limiter)),
+            targets_route(shared.overview, throttle, Sender(limiter)),
             web.get("/v1/events", source.get, allow_head=False),  # the length of a stream is unknown
             *page.files_routes(),
         ]
