@@ -39,6 +39,7 @@ from rosterd.model.running import CheckFailure
 from rosterd.policy import Decision, decide
 from rosterd.policy.candidates import Ports
 from rosterd.report import Report, min_serving
+from rosterd.services.blocks import MATCH_REMEDY, DeclaredService, mismatch
 from rosterd.services.canaries import stand_ins, with_main_host
 from rosterd.services.claims import pending_options
 from rosterd.services.routes import DEFAULT, Route, Router
@@ -108,7 +109,7 @@ def stages_of(report: Report, entry: Entry) -> Iterator[Stage]:
         if error.reason in of_protections:
             yield _fails("tags", error.reason, remedy=error.remedy, service=error.service)
         else:
-            yield _fails("declaration", error.reason, remedy=error.remedy, setting="declared.hosts")
+            yield _fails("declaration", error.reason, remedy=error.remedy, setting=error.setting)
     for _, options in () if errors else pending_options(report.claims or {}, entry.subject.tags):
         keys = " ".join(f"{key}={value}" for key, value in options) or "the keys of its block"
         yield _passes("declaration", f"it declares {keys}, which applies when the members with other tags have gone")
@@ -186,6 +187,12 @@ def _origin(service: ServiceSettings) -> str:
 
 
 def _no_service(report: Report, member: Member) -> Stage:
+    for site in report.services:
+        if isinstance(site, DeclaredService) and site.match["role"] == member.role:
+            of_block = {tag: site.match[tag] for tag in site.block_tags}
+            if not of_block.items() <= member.tags.items():
+                text = f"the [[declared]] block of {site.name} {mismatch(of_block, member.tags)}"
+                return _fails("service", text, remedy=MATCH_REMEDY, setting="declared.match")
     if declares(member.tags) and report.claims is None:
         remedy = 'add a [[declared]] block with the names that members may claim, such as hosts = ["*"]'
         return _fails("service", "it declares a service, and the settings allow none", remedy=remedy)

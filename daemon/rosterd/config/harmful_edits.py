@@ -13,7 +13,7 @@ from rosterd.escaping import first_few
 from rosterd.members.table import Table
 from rosterd.model import Member
 from rosterd.policy.candidates import Ports, moved_servers
-from rosterd.services.blocks import ANY_HOST, DeclaredService
+from rosterd.services.blocks import ANY_HOST, Block, DeclaredService, mismatch
 from rosterd.services.keys import listed
 from rosterd.services.routes import DEFAULT, Route, Router, enclosing_hosts
 from rosterd.settings import ServiceSettings, Settings
@@ -40,6 +40,8 @@ def harm_to_services(applied: Ports, edited: ConfigRevision, table: Table) -> st
     """Return the errors that follow from the present services alone, which a command can read from the status."""
     sites = _served_sites(applied, table)
     if sites and (harm := _lost_sites(sites, edited.settings) or _taken_sites(sites, applied, edited.settings)):
+        return harm
+    if harm := _emptied_sites(sites, edited.settings):
         return harm
     return _mixed_up_ports(sites, applied, edited.settings) or moved_servers(applied, edited.ports, table.members())
 
@@ -92,6 +94,23 @@ def _lost_sites(sites: _Sites, new: Settings) -> str:
         f"declared: no block would match {shown}, which members serve: add a block that allows them, such as "
         'hosts = ["*"]; to close them on purpose, give that block max_services = 0'
     )
+
+
+def _emptied_sites(sites: _Sites, new: Settings) -> str:
+    """Return an error if a block's `match` admits no member of a site, as when it is written before the tags."""
+    if not any(block.match for block in new.declared):
+        return ""
+    for site, members in sites:
+        block = _block_of(site.routes[0], new)
+        if block is None or block.max_services == 0 or _is_taken_over(site, new):
+            continue
+        if not any(block.admits(member.tags) for member in members):
+            return (
+                f"declared.match: {site.name} would lose all its members, such as {members[0].node}, since its block "
+                f"{mismatch(block.match, members[0].tags)}: set the tags first; to close the site on purpose, give "
+                "its name a [[declared]] block with max_services = 0"
+            )
+    return ""
 
 
 def _taker_of(site: DeclaredService, new: Settings) -> ServiceSettings | None:
@@ -166,9 +185,13 @@ def _other_port(member: Member, service: ServiceSettings, ports: Ports) -> str:
 def _is_given_up(route: Route, new: Settings) -> bool:
     if any(route.host in each.redirect_from for each in new.services):
         return True
-    blocks = {"" if host == ANY_HOST else host: block for block in new.declared for host in block.hosts}
-    block = next((blocks[each] for each in enclosing_hosts(route.host) if each in blocks), None)
+    block = _block_of(route, new)
     return block is not None and block.max_services == 0
+
+
+def _block_of(route: Route, new: Settings) -> Block | None:
+    blocks = {"" if host == ANY_HOST else host: block for block in new.declared for host in block.hosts}
+    return next((blocks[each] for each in enclosing_hosts(route.host) if each in blocks), None)
 
 
 def _would_end(site: DeclaredService, route: Route, taker: ServiceSettings) -> str:

@@ -53,6 +53,7 @@ class _Settled:
     permits: Permits | None
     """None without a block of `[[declared]]`."""
     tags: TagCheck
+    declarers: Declarers
     settlement: Settlement = NOTHING
     claims: Claims | None = None
     demands: Mapping[str, Demand] | None = None
@@ -60,9 +61,13 @@ class _Settled:
     closed: frozenset[str] = frozenset()
 
     @classmethod
-    def of(cls, revision: ConfigRevision) -> _Settled:
+    def of(cls, revision: ConfigRevision, shared: Declarers) -> _Settled:
+        """The revisions that admit every member have the `shared` declarers, so that an edit parses no tags again."""
         tags = TagCheck(has_blocks=bool(revision.settings.declared), rule_sets=revision.rulebook.sets)
-        return cls(revision, permits_of(revision), tags)
+        permits = permits_of(revision)
+        if permits is not None and any(block.match for block in permits.blocks):
+            return cls(revision, permits, tags, Declarers(permits.refusal_of_member))
+        return cls(revision, permits, tags, shared)
 
 
 def permits_of(revision: ConfigRevision) -> Permits | None:
@@ -86,9 +91,9 @@ def _ignored_tags(template: Template) -> frozenset[str]:
 
 def declared_once(revision: ConfigRevision, members: Table, served: ServersByBackend, claims: Claims) -> ConfigRevision:
     """Return the revision with the services that these members declare at the time 0, for a command."""
-    known, sources = _Settled.of(revision), []
+    known, sources = _Settled.of(revision, Declarers()), []
     if known.permits is not None:
-        declarers = Declarers()
+        declarers = known.declarers
         declarers.follow(members, served, claims, parts_of(claims))
         settlement = settle(*divide(claims, declarers.demands, known.permits), known.permits, 0.0)
         sources.append(settlement.source(known.permits, declarers))
@@ -164,7 +169,7 @@ class Catalog:
             bid = handover.bid
             service = known.permits.service(bid.offer.role, bid.request)
             if isinstance(service, ServiceSettings):
-                subjects = (members.entries[name].subject for name in self._declarers.members_with(bid.offer))
+                subjects = (members.entries[name].subject for name in known.declarers.members_with(bid.offer))
                 servers = [_server_of(each, service) for each in subjects if isinstance(each, Member)]
                 heirs[handover] = Heir(effective_service(service, known.revision.settings.proxy), servers)
         return heirs
@@ -176,11 +181,12 @@ class Catalog:
     def _revisions(self, members: Table, served: ServersByBackend, now: float) -> list[ConfigRevision]:
         """Return the last good revision and the candidate, each with its present services."""
         self._settled = [
-            next((known for known in self._settled if known.revision == each), None) or _Settled.of(each)
+            next((known for known in self._settled if known.revision == each), None)
+            or _Settled.of(each, self._declarers)
             for each in filter(None, (self._rollout.last_good, self._rollout.candidate))
         ]
-        if any(each.permits for each in self._settled):
-            self._declarers.follow(members, served, self.claims, parts_of(self.claims))
+        for declarers in {each.declarers for each in self._settled if each.permits}:
+            declarers.follow(members, served, self.claims, parts_of(self.claims))
         for each in self._settled:
             configured = each.revision.settings.services
             table = ServiceTable.of(configured, *self._declared(each, now))
@@ -197,7 +203,7 @@ class Catalog:
     def _declared(self, known: _Settled, now: float) -> Iterator[Source]:
         if known.permits is None:
             return
-        claims, demands = self.claims, self._declarers.demands
+        claims, demands = self.claims, known.declarers.demands
         is_due = known.expires_at is not None and now >= known.expires_at
         if is_due or known.claims is not claims or known.demands is not demands or known.closed != self.in_maintenance:
             known.closed = self.in_maintenance
@@ -205,7 +211,7 @@ class Catalog:
                 *divide(claims, demands, known.permits, known.closed), known.permits, now, known.settlement
             )
             known.claims, known.demands, known.expires_at = claims, demands, known.settlement.expires_at
-        yield known.settlement.source(known.permits, self._declarers)
+        yield known.settlement.source(known.permits, known.declarers)
 
     def _commit(self, settled: _Settled) -> None:
         if settled.claims is self.claims and settled.settlement.claims is not self.claims:  # not if one was forgotten

@@ -212,7 +212,12 @@ class _Anonymizer:
             "tags": {self._template_tag(*pair): "value-[0-9]+" for pair in service.tags.items()},
             **service.model_dump(mode="json", include=set(HARMLESS_OF_SERVICE)),
             **self._division(service),
+            **self._block_tags(service),
         }
+
+    def _block_tags(self, service: DivisibleService) -> Json:
+        tags = [self._tag(tag, service.match[tag])[0] for tag in service.block_tags]
+        return {"block_tags": tags} if tags else {}
 
     def _division(self, service: DivisibleService) -> Json:
         if not service.strangers:

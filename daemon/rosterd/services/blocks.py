@@ -10,20 +10,22 @@ from pydantic import (
     BeforeValidator,
     Field,
     PrivateAttr,
+    ValidationInfo,
     ValidatorFunctionWrapHandler,
     WrapValidator,
+    field_validator,
     model_validator,
 )
 
 from rosterd.services.keys import SINGULAR, marked, tag_keys
 from rosterd.services.routes import Route
-from rosterd.services.spec import OF_REQUEST, ServiceSettings, SourceName
+from rosterd.services.spec import OF_REQUEST, MatchText, ServiceSettings, SourceName
 from rosterd.values import HostName, PositiveSeconds
 from rosterd_node.sites import match_of, names_in
 
 ANY_HOST: Final = "*"
 
-OF_BLOCK: Final = ("hosts", "max_services", "max_server_timeout_s")
+OF_BLOCK: Final = ("hosts", "match", "max_services", "max_server_timeout_s")
 """The keys that are about the block itself."""
 
 
@@ -35,6 +37,17 @@ def _some(hosts: tuple[str, ...]) -> tuple[str, ...]:
     if not hosts:
         raise ValueError('is empty: write the names that members may claim, such as ["*.apps.example.org"] or ["*"]')
     return hosts
+
+
+MATCH_REMEDY: Final = "if it belongs to this site, correct its tags or declared.match"
+
+
+def mismatch(match: Mapping[str, str], tags: Mapping[str, str]) -> str:
+    """Describe the tags in which a member fails a `match`."""
+    unmet = [tag for tag, value in match.items() if tags.get(tag) != value]
+    required = " ".join(f"{tag}={match[tag]}" for tag in unmet)
+    found = ", ".join(f"{tag}={tags[tag]}" if tag in tags else f"no tag {tag}" for tag in unmet)
+    return f"requires {required}, and the member has {found}"
 
 
 class Redirects(NamedTuple):
@@ -52,12 +65,16 @@ class DivisibleService(ServiceSettings):
 
     part_of: str = ""
     strangers: tuple[str, ...] = ()
+    block_tags: tuple[str, ...] = ()
+    """The tags of `match` that its block asks for."""
 
     @property
     def declared_as(self) -> str:
         return self.part_of or self.name
 
     def turns_away(self, tags: Mapping[str, str], /) -> bool:
+        if self.block_tags and any(tags.get(tag) != self.match.get(tag) for tag in self.block_tags):
+            return True
         return bool(self.strangers) and names_in(tags) in self.strangers
 
     def matches(self, tags: Mapping[str, str]) -> bool:
@@ -88,6 +105,11 @@ class Block(ServiceSettings):
         description='The names that members may claim: whole names, wildcards such as `*.apps.example.org`, or "*" '
         "for any name and for `paths` on any host. Of several blocks, the one with the most specific match applies",
     )
+    match: Mapping[MatchText, MatchText] = Field(
+        {},
+        description="Tags that a member must have to declare or serve a site of this block, each with one exact value, "
+        'such as { env = "production" }. Any tag but `role`',
+    )
     max_services: int = Field(
         200,
         ge=0,
@@ -102,6 +124,17 @@ class Block(ServiceSettings):
     _inherited: Mapping[str, Any] = PrivateAttr(default_factory=dict)
     """The keys as they were written: some of the validated values are derived from `hosts`."""
 
+    @field_validator("match")
+    @classmethod
+    def _check_match(cls, match: Mapping[str, str], info: ValidationInfo) -> Mapping[str, str]:  # noqa: ARG003
+        """Replaces the check of a service, since a block without a tag admits every member."""
+        if "role" in match:
+            raise ValueError(
+                'each declared service has its own role: match another tag, as in { env = "production" }, or write the '
+                "service under [[services]]"
+            )
+        return match
+
     @model_validator(mode="wrap")
     @classmethod
     def _keep_inherited_keys(cls, given: object, validate: Callable[[object], Self]) -> Self:
@@ -115,6 +148,9 @@ class Block(ServiceSettings):
         block = validate(given)
         block._inherited = {key: value for key, value in given.items() if key not in OF_BLOCK}  # noqa: SLF001
         return block
+
+    def admits(self, tags: Mapping[str, str]) -> bool:
+        return self.match.items() <= tags.items()
 
     def with_keys(self, values: Mapping[str, object]) -> Self:
         block = super().with_keys(values)
@@ -136,6 +172,9 @@ class Block(ServiceSettings):
         """Return the service of a role. Raises `ValueError` if its members' `options` do not fit the block."""
         keys = {**self._with_options(options), "name": role, "block": number, "routes": routes}
         keys["match"] = match_of(site_of, part_of or role) if site_of else {"role": part_of or role}
+        if self.match:
+            keys["match"] = {**keys["match"], **self.match}
+            keys["block_tags"] = tuple(self.match)
         if part_of:
             keys["part_of"] = part_of
             strangers |= {names_in({})}  # a member with only the role serves in the service of that name

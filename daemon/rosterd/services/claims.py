@@ -143,7 +143,9 @@ class Settlement:
         members = declarers.members_with(objection.offer)
         bars = objection.is_total and role in self.services
         spared = declarers.with_server(role, members)
-        return ServiceError(role, members, refusal.reason, refusal.remedy, bars, spared, refusal.missing_sets)
+        return ServiceError(
+            role, members, refusal.reason, refusal.remedy, bars, spared, refusal.missing_sets, refusal.setting
+        )
 
     def _unknown_servers(self, declarers: Declarers) -> Iterator[ServiceError]:
         """A server whose tags are not known may be the one that has asked for the protection."""
@@ -325,7 +327,7 @@ class _Turn:
 
     def _judged(self, offer: Offer, part_of: str, share: Share) -> Request | Refusal:
         if isinstance(offer, Invalid):
-            return Refusal(offer.reason, "")
+            return offer.refusal
         if part_of and offer.role != part_of:
             return Refusal(f"{offer.role} is the name of a site of the role {part_of}", "choose another role")
         request = self._permits.judge(offer)

@@ -5,7 +5,7 @@ A member counts while it is alive or still has a server, so that a route lasts a
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -14,6 +14,7 @@ from rosterd.members.table import EMPTY, Table, changed_names
 from rosterd.model import Entry, Member, Server, Status, members_of
 from rosterd.model.layered import changed_keys
 from rosterd.services.routes import Route
+from rosterd.services.table import Refusal
 from rosterd.values import as_clients_send
 from rosterd_node.declaration import Declaration, DeclarationError, parse
 from rosterd_node.hosts.listing import SINCE
@@ -22,10 +23,10 @@ from rosterd_node.sites import declares, further_sites, names_in, service_of
 
 @dataclass(frozen=True, slots=True)
 class Invalid:
-    """Tags that are meant as a declaration, and do not parse."""
+    """Tags that are meant as a declaration, and do not parse or are not admitted."""
 
     role: str
-    reason: str
+    refusal: Refusal
 
 
 Offer = Declaration | Invalid
@@ -70,7 +71,9 @@ NO_DEMAND = Demand()
 
 
 class Declarers:
-    def __init__(self) -> None:
+    def __init__(self, refusal_of: Callable[[Declaration, Mapping[str, str]], Refusal | None] | None = None) -> None:
+        """`refusal_of` says why a member with some tags may not make a declaration."""
+        self._refusal_of = refusal_of
         self.demands: Mapping[str, Demand] = {}
         """By role. It stays the same object until a demand changes."""
         self._offers: dict[str, dict[str, Origin]] = {}
@@ -138,10 +141,17 @@ class Declarers:
         for role in before:
             del self._offers[role][name]
         if entry is not None and isinstance(entry.subject, Member):
-            for offer in _offers_of(entry.subject):
+            for offer in self._screened_offers(entry.subject):
                 self._offers.setdefault(offer.role, {})[name] = _origin(offer, entry.subject)
                 self._roles.setdefault(name, set()).add(offer.role)
         return before.union(self._roles.get(name, ()))
+
+    def _screened_offers(self, member: Member) -> Iterator[Offer]:
+        for offer in _offers_of(member):
+            refusal = None
+            if self._refusal_of is not None and isinstance(offer, Declaration):
+                refusal = self._refusal_of(offer, member.tags)
+            yield Invalid(offer.role, refusal) if refusal else offer
 
     def _demand_of(self, role: str) -> Demand:
         self._drop_departed(role)
@@ -174,4 +184,4 @@ def _offers_of(member: Member) -> Iterator[Offer]:
         try:
             yield from filter(None, [parse(tags, as_clients_send, site)])
         except DeclarationError as error:
-            yield Invalid(service_of(tags, site)[:64], str(error))
+            yield Invalid(service_of(tags, site)[:64], Refusal(str(error), ""))

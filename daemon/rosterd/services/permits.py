@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from pydantic import ValidationError
 
-from rosterd.services.blocks import ANY_HOST, NO_REDIRECTS, Block, DeclaredService, Redirects
+from rosterd.services.blocks import ANY_HOST, MATCH_REMEDY, NO_REDIRECTS, Block, DeclaredService, Redirects, mismatch
 from rosterd.services.protections import NO_PROTECTION, Protection, protected
 from rosterd.services.routes import DEFAULT, Fences, Route, Router, Unrouted, enclosing_hosts
 from rosterd.services.rule_sets import Rulebook
@@ -111,6 +111,14 @@ class Permits:
         if role in self._section_names:
             return Refusal(f"the template has a section named {role}", "choose another role")
         return None
+
+    def refusal_of_member(self, declaration: Declaration, tags: Mapping[str, str]) -> Refusal | None:
+        """Return why the block of a declaration does not admit a member with these tags."""
+        request = self.judge(declaration)
+        if isinstance(request, Refusal) or self.blocks[request.block].admits(tags):
+            return None
+        reason = f"the [[declared]] block of {request.routes[0]} {mismatch(self.blocks[request.block].match, tags)}"
+        return Refusal(reason, MATCH_REMEDY, setting="declared.match")
 
     def service(self, role: str, request: Request) -> DeclaredService | Refusal:
         """Return the service without the protection that its members ask for."""

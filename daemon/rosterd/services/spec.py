@@ -189,7 +189,7 @@ def _literal(text: str) -> str:
     return text.strip()
 
 
-_MatchText = Annotated[str, unless_stored(_literal)]
+MatchText = Annotated[str, unless_stored(_literal)]
 
 
 def _refuse_without_weights(balance: str, info: ValidationInfo) -> str:
@@ -335,7 +335,7 @@ class ServiceSettings(Section):
         "required with mode tcp, unless a custom template has its own `bind` lines",
     )
     static_servers: Annotated[StaticServers, HONOURED, SINGULAR] = ()
-    match: Annotated[Mapping[_MatchText, _MatchText], SINGULAR] = Field(
+    match: Mapping[MatchText, MatchText] = Field(
         {"role": "backend"}, description="Tags that a member must have to serve, each with one exact value"
     )
     prefer: Preference = None
@@ -545,7 +545,7 @@ class ServiceSettings(Section):
 
     @field_validator("match")
     @classmethod
-    def _ask_for_a_tag(cls, match: Mapping[str, str], info: ValidationInfo) -> Mapping[str, str]:
+    def _check_match(cls, match: Mapping[str, str], info: ValidationInfo) -> Mapping[str, str]:
         if not match and info.data.get("static_servers") == ():
             raise ValueError("at least one tag, or every member would serve, this balancer included")
         return match

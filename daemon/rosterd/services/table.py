@@ -22,6 +22,7 @@ class Refusal:
     remedy: str
     missing_sets: tuple[str, ...] = ()
     """The rule sets that a member names, and the settings lack."""
+    setting: str = "declared.hosts"
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +36,7 @@ class ServiceError:
     bars: bool = False
     spared: frozenset[str] = frozenset()
     missing_sets: tuple[str, ...] = ()
+    setting: str = "declared.hosts"
 
     @property
     def text(self) -> str:

@@ -95,3 +95,10 @@ def test_second_port_is_not_mixed_up_whichever_tag_matches(is_listed):
     assert "rosterd.admin.port=9000" in harm_with(console)
     assert not harm_with(console, **{"port.shop": "80", "port.admin": "9000"})
     assert not harm_with(console | {"hosts": ["shop.test"]})
+
+
+def test_match_of_a_block_may_take_some_members_of_a_site_and_all_only_on_purpose():
+    before, strict = {"declared": [ANY]}, ANY | {"match": {"env": "production"}}
+    assert "declared.match" in harm(before, {"declared": [strict]}, SHOP)
+    assert not harm(before, {"declared": [strict]}, SHOP, record("b", "10.0.0.2", env="production", **SHOP_TAGS))
+    assert not harm(before, {"declared": [strict, {"hosts": ["shop.test"], "max_services": 0}]}, SHOP)
