@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.simulation.manner import LEASTCONN, SHARING
+from tests.simulation.laws import GIVEN_UP_S
+from tests.simulation.manner import LEASTCONN, PLAIN, SHARING
 from tests.simulation.run import Size, broken_law
-from tests.simulation.script import KINDS, Incident, script_of
+from tests.simulation.script import KINDS, SCALE_IN, Incident, script_of
 
 
 async def test_service_is_in_panic_mode_for_an_hour_without_further_log_lines(tmp_path: Path) -> None:
@@ -27,7 +28,14 @@ async def test_trials_with_servers_on_standby_write_no_further_log_lines(tmp_pat
     assert await broken_law(tmp_path, script, Size(members=6, balancers=1, incidents=len(script)), LEASTCONN) == ""
 
 
+async def test_two_balancers_follow_ranges_through_a_new_count_a_drain_and_a_scale_in(tmp_path):
+    steps = [*(("joins", node, "2") for node in range(7)), ("count of ports", 0, "3"), ("state", 1, "drain")]
+    script = [Incident(what, node, 0, value, 100.0, (0, 1)) for what, node, value in steps]
+    script.append(Incident(SCALE_IN, 0, 0, "2", GIVEN_UP_S, (0, 1)))
+    assert await broken_law(tmp_path, script, Size(members=7, balancers=2, incidents=len(script)), PLAIN) == ""
+
+
 def test_scripts_have_all_kinds_of_incidents_and_depend_only_on_the_seed() -> None:
-    scripts = [script_of(seed, length=100, members=6, balancers=2) for seed in (1, 1, 2)]
+    scripts = [script_of(seed, length=200, members=6, balancers=2) for seed in (1, 1, 2)]
     assert scripts[0] == scripts[1] != scripts[2]
     assert {incident.what for script in scripts for incident in script} == set(KINDS)

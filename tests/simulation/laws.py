@@ -6,9 +6,10 @@ from collections.abc import Mapping
 
 from rosterd.model import Nothing
 from rosterd.policy import Category
+from rosterd.settings import PolicySettings
 from tests.simulation.manner import OBSERVE_S
 from tests.simulation.sharing import differing, parses, shares, weight_of
-from tests.simulation.world import Balancer, Cluster, Node, World
+from tests.simulation.world import Balancer, Cluster, Node, World, by_server, possible_servers
 from tests.support.haproxy_fake import Mood
 
 QUIET_S = 2_000.0
@@ -16,6 +17,9 @@ QUIET_S = 2_000.0
 
 NOTICED_S = OBSERVE_S + 30.0
 """The time after an incident in which each balancer has detected and repaired a fault of its HAProxy."""
+
+GIVEN_UP_S = NOTICED_S + PolicySettings().max_hold_s
+"""The time after which even the isolation guard has let a dead server go."""
 
 REST_S = OBSERVE_S + QUIET_S
 """The duration of `settle`."""
@@ -38,8 +42,19 @@ def check_silence(balancer: Balancer, before: set[str]) -> None:
     `before` has the servers that the balancer wanted and that had passed a check. A server that never passed one has no
     traffic to keep, and is removed after its hold.
     """
-    if not balancer.has_agent and (gone := (before & balancer.answered_names) - balancer.served_names - balancer.left):
+    gone = (before & balancer.answered_names) - balancer.served_names - balancer.left - balancer.forgotten
+    if gone and not balancer.has_agent:
         raise LawBroken(f"{balancer.name}: removed while its agent was silent: {sorted(gone)}")
+
+
+def check_dead_servers(balancer: Balancer, cluster: Cluster) -> None:
+    """Check that no server leads to the address of a machine that is long gone, while an alive member serves."""
+    survivors = (serving(balancer) & _wanted(balancer.heard).keys()) - cluster.failures.keys()
+    if not (balancer.has_agent and survivors):
+        return
+    failed = {name for name, node in by_server(balancer.heard).items() if node.status == "failed"}
+    if dead := {name for name in failed & balancer.served_names if cluster.failures.get(name) == "L4CON"}:
+        raise LawBroken(f"{balancer.name}: keeps the servers of machines that are gone: {sorted(dead)}")
 
 
 def check_traffic(balancer: Balancer, cluster: Cluster) -> None:
@@ -57,12 +72,17 @@ def check_traffic(balancer: Balancer, cluster: Cluster) -> None:
     takes, answering = serving(balancer), asking - cluster.failures.keys() - manual - damped
     if out := answering - takes - _may_stand_by(balancer, cluster):
         raise LawBroken(f"{balancer.name}: members ask for requests and get none: {sorted(out)}")
-    known = balancer.heard.values()
-    gone = {node.name for node in known if node.status == "left" or "state" in dict(node.tags)}
+    known = by_server(balancer.heard)
+    gone = {name for name, node in known.items() if node.status == "left" or "state" in dict(node.tags)}
+    gone |= {name for node in _members(balancer.heard).values() for name in _ports_given_up(node)} - damped
     if answering and (strange := gone & takes):
         raise LawBroken(
             f"{balancer.name}: members that left, or that their tags take out, get requests: {sorted(strange)}"
         )
+
+
+def _ports_given_up(node: Node) -> set[str]:
+    return set(possible_servers(node.name)) - by_server({node.name: node}).keys()
 
 
 def check_routes(balancer: Balancer, before: set[str]) -> None:
@@ -85,7 +105,7 @@ def _may_stand_by(balancer: Balancer, cluster: Cluster) -> set[str]:
     (service,) = balancer.loop.settings.trial_services
     if not (service.prefer and serving(balancer)):
         return set()
-    return cluster.outliers | {name for name, node in balancer.heard.items() if _zone(node) != balancer.zone}
+    return cluster.outliers | {name for name, node in by_server(balancer.heard).items() if _zone(node) != balancer.zone}
 
 
 def _zone(node: Node) -> str:
@@ -108,8 +128,9 @@ def check_weights(balancer: Balancer, cluster: Cluster) -> None:
         return  # a trial may hold back the only good server
     good = ready.keys() - cluster.failures.keys() - cluster.outliers
     standby = cluster.outliers & ready.keys() if good else set()
-    local = {name for name, node in cluster.nodes.items() if _zone(node) == balancer.zone}
-    if weights.zone and local and local <= good and balancer.heard == cluster.nodes == _members(cluster.nodes):
+    local = {name for name, node in by_server(cluster.nodes).items() if _zone(node) == balancer.zone}
+    are_all_known = balancer.heard == cluster.nodes and by_server(cluster.nodes) == _members(cluster.nodes)
+    if weights.zone and local and local <= good and are_all_known:
         standby |= ready.keys() - local
     limit = 0 if weights.facts.service.balance == "leastconn" else MAX_STANDBY_SHARE * sum(runs.values())
     if sum(runs.get(name, 0) for name in standby) > limit:
@@ -143,7 +164,7 @@ async def settle(world: World) -> None:
     # HAProxy and its first observation is unknown, and is replaced.
     await world.pass_time(OBSERVE_S)
     for balancer in world.balancers:
-        for name in balancer.haproxy.weights().keys() | world.cluster.nodes.keys():
+        for name in balancer.haproxy.addresses():
             balancer.haproxy.execute(f"set server nodes/{name} state ready")
         balancer.has_agent = True
         balancer.update_agent(world.cluster)
@@ -183,8 +204,8 @@ def check_rest(world: World) -> None:
 
 
 def _members(known: Mapping[str, Node]) -> dict[str, Node]:
-    """Return the relevant members: those that are alive and have valid tags."""
-    return {node.name: node for node in known.values() if node.status == "alive" and parses(node)}
+    """Return the relevant members by server: those that are alive and have valid tags."""
+    return {name: node for name, node in by_server(known).items() if node.status == "alive" and parses(node)}
 
 
 def _wanted(known: Mapping[str, Node]) -> dict[str, int]:

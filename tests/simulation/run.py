@@ -9,9 +9,11 @@ from shutil import rmtree
 from typing import NamedTuple
 
 from tests.simulation.laws import (
+    GIVEN_UP_S,
     NOTICED_S,
     REST_S,
     LawBroken,
+    check_dead_servers,
     check_rest,
     check_routes,
     check_silence,
@@ -83,6 +85,8 @@ async def _broken_law(place: World, script: Sequence[Incident], work: Work) -> s
                     check_traffic(balancer, place.cluster)
                     check_routes(balancer, hosts[balancer.name])
                     check_weights(balancer, place.cluster)
+                if incident.pause_s >= GIVEN_UP_S:
+                    check_dead_servers(balancer, place.cluster)
         await settle(place)
         check_rest(place)
         await work.check_quiet_hour(place)

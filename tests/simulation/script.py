@@ -11,8 +11,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from tests.simulation.laws import check_handover
-from tests.simulation.world import ZONES, Balancer, Node, World
+from tests.simulation.laws import GIVEN_UP_S, check_handover
+from tests.simulation.world import ZONES, Balancer, Node, World, possible_servers
 from tests.support.haproxy_fake import Mood
 
 LONGEST_PAUSE_S = 400.0
@@ -39,11 +39,15 @@ def _name(number: int) -> str:
     return f"web-{number}"
 
 
+def _servers(number: int) -> list[str]:
+    return possible_servers(_name(number))
+
+
 def _join(world: World, incident: Incident) -> None:
-    """A node joins or returns."""
+    """A node joins or returns, with a range if the value has a count."""
     number = incident.node
     known = world.cluster.nodes.get(_name(number))
-    world.cluster.failures.pop(_name(number), None)
+    _pass_checks(world, incident)
     if known is None:
         declaration = ("role", "nodes"), ("hosts", f"site{number % 4}.test")
         world.cluster.nodes[_name(number)] = Node(
@@ -53,6 +57,8 @@ def _join(world: World, incident: Incident) -> None:
         )
     else:
         world.cluster.change(known.name, status="alive")
+    if incident.value:
+        _tag("port_count")(world, incident)
 
 
 def _status(status: str) -> Callable[[World, Incident], None]:
@@ -72,15 +78,34 @@ def _move(world: World, incident: Incident) -> None:
 
 
 def _fail_checks(world: World, incident: Incident) -> None:
-    world.cluster.failures[_name(incident.node)] = incident.value
+    world.cluster.failures.update(dict.fromkeys(_servers(incident.node), incident.value))
+
+
+def _fail_port(world: World, incident: Incident) -> None:
+    world.cluster.failures[f"{_name(incident.node)}:{incident.value}"] = "L4CON"
+
+
+def _scale_in(world: World, incident: Incident) -> None:
+    """All machines but so many are switched off, without a leave."""
+    alive = [node.name for node in world.cluster.nodes.values() if node.status == "alive"]
+    for name in alive[int(incident.value) :]:
+        world.cluster.change(name, status="failed")
+        world.cluster.failures.update(dict.fromkeys(possible_servers(name), "L4CON"))
+
+
+def _forget(world: World, incident: Incident) -> None:
+    for balancer in world.balancers:
+        balancer.forget(_name(incident.node))
 
 
 def _pass_checks(world: World, incident: Incident) -> None:
-    world.cluster.failures.pop(_name(incident.node), None)
+    for name in _servers(incident.node):
+        world.cluster.failures.pop(name, None)
 
 
 def _fail_requests(world: World, incident: Incident) -> None:
-    (world.cluster.outliers.add if incident.value else world.cluster.outliers.discard)(_name(incident.node))
+    outliers = world.cluster.outliers
+    (outliers.update if incident.value else outliers.difference_update)(_servers(incident.node))
 
 
 def _tag(tag: str) -> Callable[[World, Incident], None]:
@@ -118,14 +143,20 @@ def _misbehave(balancer: Balancer, incident: Incident) -> None:
 
 
 def _by_hand(balancer: Balancer, incident: Incident) -> None:
-    balancer.touched.add(_name(incident.node))
-    balancer.haproxy.execute(f"set server nodes/{_name(incident.node)} state {incident.value}")
+    for name in _servers(incident.node):
+        balancer.touched.add(name)
+        balancer.haproxy.execute(f"set server nodes/{name} state {incident.value}")
 
 
+SCALE_IN: Final = "scale-in to"
 STOPS: Final = "the daemon stops gracefully"
 
 KINDS: Final[Mapping[str, tuple[int, tuple[str, ...], Callable[[World, Incident], None]]]] = {
-    "joins": (8, ("",), _join),
+    "joins": (10, ("", "", "", "2", "3"), _join),
+    "count of ports": (2, ("", "1", "2", "3"), _tag("port_count")),
+    "fails at port": (1, ("3000", "3001"), _fail_port),
+    SCALE_IN: (1, ("1", "2"), _scale_in),
+    "is forgotten": (1, ("",), _forget),
     "leaves": (3, ("",), _status("left")),
     "fails": (3, ("",), _status("failed")),
     "moves": (1, ("1", "2"), _move),
@@ -158,13 +189,14 @@ def script_of(seed: int, *, length: int, members: int, balancers: int) -> list[I
     script = []
     for _ in range(length):
         (what,) = rng.choices(kinds, often)
+        pauses = (1.0, GIVEN_UP_S) if what == SCALE_IN else (0.0, 0.01, 1.0, rng.uniform(0.0, LONGEST_PAUSE_S))
         script.append(
             Incident(
                 what=what,
                 node=rng.randrange(members),
                 balancer=rng.randrange(balancers),
                 value=rng.choice(KINDS[what][1]),
-                pause_s=round(rng.choice((0.0, 0.01, 1.0, rng.uniform(0.0, LONGEST_PAUSE_S))), 3),
+                pause_s=round(rng.choice(pauses), 3),
                 heard=tuple(number for number in range(balancers) if rng.random() < 0.8),
             )
         )

@@ -13,7 +13,7 @@ import structlog
 
 from rosterd.weights.panic_mode import TRIED_EVERY
 from tests.simulation.laws import LawBroken
-from tests.simulation.world import World
+from tests.simulation.world import World, by_server
 
 MAX_CHANGES_OF_A_SERVER = 24
 """The maximum number of commands for one server after an incident.
@@ -42,6 +42,8 @@ class Work:
 
     lines: list[str] = field(default_factory=list)
     changes: dict[str, int] = field(default_factory=dict)
+    servers: set[str] = field(default_factory=set)
+    """The servers that members have ever asked for."""
 
     def take(self, world: World) -> tuple[Mapping[str, int], Sequence[str]]:
         """Return the number of commands that each balancer has sent since the last call, and the logged events."""
@@ -52,7 +54,8 @@ class Work:
     def check(self, world: World, seconds: float) -> None:
         """Check the work after an incident, in this time."""
         changes, lines = self.take(world)
-        servers = 1 + len(world.cluster.nodes)
+        self.servers.update(by_server(world.cluster.nodes))
+        servers = 1 + len(self.servers)
         for balancer in world.balancers:
             is_panic = any(service.panic_ratio for service in balancer.loop.settings.services)
             allowed = servers * MAX_CHANGES_OF_A_SERVER + is_panic * seconds * MAX_CHANGES_A_SECOND

@@ -58,6 +58,25 @@ class Node:
     tags: tuple[tuple[str, str], ...] = ()
 
 
+PORTS = range(3000, 3003)
+"""The longest range of a member."""
+
+
+def possible_servers(member: str) -> list[str]:
+    """Return the names that a member's servers may have: without a range, and for each port."""
+    return [member, *(f"{member}:{port}" for port in PORTS)]
+
+
+def by_server(nodes: Mapping[str, Node]) -> dict[str, Node]:
+    """Return the servers that these members' tags ask for, each with its member."""
+    found: dict[str, Node] = {}
+    for node in nodes.values():
+        plain, *of_ports = possible_servers(node.name)
+        count = int(dict(node.tags).get("port_count", 0))
+        found |= dict.fromkeys(of_ports[:count] or [plain], node)
+    return found
+
+
 @lru_cache(maxsize=1000)
 def record_of(node: Node) -> MemberRecord:
     """Return the member as an agent reports it."""
@@ -70,9 +89,9 @@ class Cluster:
 
     nodes: dict[str, Node] = field(default_factory=dict)
     failures: dict[str, str] = field(default_factory=dict)
-    """The members that fail their health checks, each with HAProxy's status for the failure."""
+    """The members or servers that fail their health checks, each with HAProxy's status for the failure."""
     outliers: set[str] = field(default_factory=set)
-    """The members that fail far more requests than their peers."""
+    """The servers that fail far more requests than their peers."""
     declares: bool = False
 
     def change(self, name: str, **changes: object) -> None:
@@ -94,9 +113,9 @@ class Balancer:
     has_to_restart: bool = False
     has_agent: bool = True
     left: frozenset[str] = frozenset()
-    """Members that had left by the agent's last answer.
+    """The servers of members that had left by the agent's last answer, and of ports that they had given up.
 
-    Their servers may be removed later, when another one answers.
+    These may be removed later, when another one answers.
     """
     misbehaves_until: float = 0.0
     """The end of HAProxy's fault. The daemon asks often until then, so a longer fault would take most turns."""
@@ -104,6 +123,8 @@ class Balancer:
     """The members by the agent's last answer."""
     touched: set[str] = field(default_factory=set)
     """The servers whose state an operator has ever set."""
+    forgotten: set[str] = field(default_factory=set)
+    """The servers that an operator has ever had removed."""
     troubles: int = 0
     """The number of faults of HAProxy."""
     next_at: float = 0.0
@@ -142,7 +163,13 @@ class Balancer:
         if self.has_agent:
             self.heard = dict(cluster.nodes)
             self._report_members(*map(record_of, cluster.nodes.values()))
-            self.left = frozenset(node.name for node in cluster.nodes.values() if node.status == "left")
+            staying = {name for name, node in by_server(cluster.nodes).items() if node.status != "left"}
+            self.left = frozenset(name for member in cluster.nodes for name in possible_servers(member)) - staying
+
+    def forget(self, member: str) -> None:
+        """Deliver the query of `rosterd forget`."""
+        if self.has_agent and self.loop.reconciler.forget_machine(member):
+            self.forgotten.update(possible_servers(member))
 
     def restart_agent(self) -> None:
         """Let the agent answer after a restart, before it has joined the others."""
