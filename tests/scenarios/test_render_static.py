@@ -32,16 +32,19 @@ def test_plain_haproxy_has_the_same_servers_states_and_cookies(tmp_path):
         balancer.start()
         balancer.haproxy.ask("disable server nodes/old")
         serving, manual = balancer.add_web(name="web1-a", node="s1", weight="70"), balancer.add_web(name="web2")
-        balancer.add_web(name="web3", state="drain")
         balancer.wait_served(serving, manual)
-        balancer.until(lambda: balancer.running_server("web3"), "the drained server")
+        tagged = balancer.add_web(name="web3", port_count="2")
+        ports = [f"web3:{tagged.server.port + offset}" for offset in range(2)]
+        balancer.until(lambda: balancer.daemon.server(ports[0]).get("up"), "the range")
+        tagged.agent.set_tags(state="drain")
+        balancer.until(lambda: balancer.daemon.server(ports[0]).get("state") == "drain", "the drain")
         balancer.wait_converged()
         balancer.haproxy.ask("set server nodes/web2 state drain")
         before = balancer.running().backends["nodes"]
 
         printed = balancer.daemon.command("render", "--static")
         assert printed.returncode == 0, printed.stderr
-        assert {name for name in before if f"nodes/{name} " in printed.stderr} == {"old", "web2", "web3"}
+        assert {name for name in before if f"nodes/{name} " in printed.stderr} == {"old", "web2", *ports}
         assert "rosterd" not in printed.stdout.replace(str(tmp_path), "").lower()
 
         balancer.daemon.end()

@@ -15,7 +15,9 @@ from rosterd.errors import (
     TemplateError,
 )
 
-_PLACED = re.compile(r"(?P<place>\S+): (?P<fact>.+)", re.DOTALL)
+_PLACED = re.compile(r"(?P<place>\S+)(?P<source> \([^)]*\))?: (?P<fact>.+)", re.DOTALL)
+"""A key may be followed by the file or the variable that has set it."""
+
 _TEMPLATE_LINE = re.compile(r"from line (\d+) of the template")
 
 
@@ -45,5 +47,5 @@ def findings_of(error: Exception, settings_file: str, template_file: str) -> lis
 def _with_sentence(finding: Finding, sentence: str) -> Finding:
     """Give a finding its fact, and the place with which the sentence may begin."""
     if placed := _PLACED.fullmatch(sentence):
-        return finding._replace(place=placed["place"], fact=placed["fact"])
+        return finding._replace(place=placed["place"], fact=sentence if placed["source"] else placed["fact"])
     return finding._replace(fact=sentence)
