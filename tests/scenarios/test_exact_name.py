@@ -18,7 +18,7 @@ from tests.support.node_machine import KEY, NodeMachine, node_machine
 
 @pytest.fixture
 def balancer(tmp_path: Path) -> Iterator[Balancer]:
-    with Balancer(tmp_path / "lb", {}, encrypt_key=KEY) as made:
+    with Balancer(tmp_path, {}, encrypt_key=KEY) as made:
         made.start()
         yield made
 
@@ -74,6 +74,17 @@ def test_name_of_a_failed_machine_is_refused(balancer: Balancer, first: NodeMach
     assert not second.path(SETTINGS).exists()
     first.join(balancer, "--exact-name")
     assert address_of_web1(balancer) == first.web.address
+
+
+def test_member_gets_a_suffix_again_if_an_old_line_has_its_name(balancer: Balancer, second: NodeMachine) -> None:
+    old_line = f"    server web1 {second.web.address}:1 disabled"
+    balancer.edit_template(f'{{% extends "rosterd:shipped" %}}{{% block backend %}}\n{old_line}\n{{% endblock %}}')
+    balancer.until(lambda: "web1" in balancer.running_names(), "the old line")
+    second.join(balancer)
+    settings = second.path(SETTINGS).read_text()
+    assert "rename" in second.join(balancer, "--exact-name", "--timeout=2", code=1)
+    assert second.path(SETTINGS).read_text() == settings
+    until(lambda: second.web.address in balancer.answering(), "requests", 60, every_s=0.5)
 
 
 def test_forget_frees_the_name_of_a_failed_machine(balancer: Balancer, first: NodeMachine, second: NodeMachine) -> None:
