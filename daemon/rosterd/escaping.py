@@ -72,7 +72,11 @@ def without_hashes(text: str) -> str:
     return re.sub(r"\$(?:2[abxy]|[156y])\$[./$=A-Za-z0-9]+", "(hash)", text)
 
 
-def first_few(items: Sequence[str], most: int) -> str:
-    """Return at most `most` items with commas, and the number of the others: `a, b and 3 more`."""
-    shown = ", ".join(items[:most])
-    return f"{shown} and {len(items) - most} more" if len(items) > most else shown
+def first_few(items: Sequence[str], most: int, total: int = 0) -> str:
+    """Return at most `most` items with commas, and the number of the others: `a, b and 3 more`.
+
+    `total` is the number of all items, if `items` are only the first ones.
+    """
+    shown = items[:most]
+    more = max(total, len(items)) - len(shown)
+    return f"{', '.join(shown)} and {more} more" if more else ", ".join(shown)

@@ -16,6 +16,7 @@ from rosterd.model.member import BlockedUdp, HostProblem, MissingNode
 from rosterd.policy import NO_DECISION, Decision, PolicyInput
 from rosterd.reconcile.health import CheckDetails, Health
 from rosterd.reconcile.manual_notes import ManualNote
+from rosterd.reconcile.overload import OVERLOADED
 from rosterd.reconcile.planning.planner import Planned
 from rosterd.reconcile.state import LastReload
 from rosterd.releases.canary import Rollback
@@ -110,6 +111,10 @@ class Report:
     missing_nodes: tuple[MissingNode, ...] = ()
     manual_notes: Mapping[ServerKey, ManualNote] = field(default_factory=dict)
     """The manual states of members that have no server at present."""
+    returned_notes: Mapping[ServerKey, ManualNote] = field(default_factory=dict)
+    """The manual states that have outlasted a return of their members."""
+    overloaded: Collection[ServerKey] = ()
+    """The servers that time out, and go on responding to the requests that they have."""
     full_disks: tuple[str, ...] = ()
     """The balancer's folders that are on a full disk."""
     stale_mounts: tuple[StaleMount, ...] = ()
@@ -131,6 +136,8 @@ class Report:
         return round(self.now - since, 3)
 
     def why_down(self, service: str, server: RunningServer) -> str:
+        if (service, server.name) in self.overloaded:
+            return OVERLOADED
         return self.check_details.why_down(service, server, self.application_port(server))
 
     def application_port(self, server: RunningServer) -> int | None:

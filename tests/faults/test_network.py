@@ -90,6 +90,8 @@ def test_no_request_fails_when_only_gossip_is_lost(tmp_path: Path, stack: ExitSt
         island.drop_gossip()
         balancer.daemon.wait_event("guard.engaged", within=NOTICED_WITHIN_S)
         keeps_its_servers(balancer, webs, time.monotonic() + 1.5 * HOLD_S)
+        (alert,) = (each for each in balancer.daemon.status()["problems"] if each["severity"] != "ok")
+        assert (alert["kind"], "port 7946" in alert["text"]) == ("isolation guard", True)
         island.restore_gossip()
         is_back(balancer, webs)
     assert {sample.backend for sample in load.samples[-60:]} == {web.address for web in webs}

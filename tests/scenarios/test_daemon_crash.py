@@ -123,7 +123,7 @@ def test_guard_keeps_all_servers_if_all_members_fail(crash: Crash) -> None:
     )
     throughout(lambda: crash.dead.name in doubtful.running_names(), 1.0, "the dead server in HAProxy")
     assert doubtful.daemon.status()["guard"] == "2 of 2 servers of nodes are failed or unseen"
-    assert "guard: no failed member is removed" in doubtful.daemon.command("status").stdout
+    assert "isolation guard: gossip does not reach" in doubtful.daemon.command("status").stdout
 
 
 def test_daemon_forgets_a_reaped_member_without_a_server(crash: Crash) -> None:

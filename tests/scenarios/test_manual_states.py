@@ -168,7 +168,9 @@ def test_local_commands_need_no_handler_on_the_node(tmp_path, servers):
         for node in (one, two):
             site.stop_agent(node)
         assert site.notes() == {"web1": "drain", "web2": "maint"}
-        assert site.run("ready", "--local", "web1").returncode == 0
+        for _ in range(2):
+            assert site.run("ready", "--local", "web1").returncode == 0
+        assert site.run("maint", "--local", "web1").returncode == 10
         assert site.run("forget", "web2").returncode == 0
         assert site.notes() == {}
         balancer.wait_served(*(balancer.add_web_agent(node.server, node.name, site.tags) for node in (one, two)))

@@ -43,6 +43,13 @@ def missing(node: str, *, warning: bool) -> Json:
     return {"missing_nodes": [{**row, "warning": warning}]}
 
 
+def silent(*nodes: str, guard: str = "") -> Json:
+    """Return the scene in which these missing nodes still serve."""
+    rows = [{**missing(node, warning=True)["missing_nodes"][0], "serves": True} for node in nodes]
+    found = {"nodes": list(nodes), "nodes_total": len(nodes), "ports": [7946]}
+    return {"missing_nodes": rows, "silent_nodes": found, "guard": guard}
+
+
 ROLLBACK = {"errors": 9, "requests": 10, "main_errors": 0, "main_requests": 90}
 QUOTED = "line 3: password hunter2"
 """A line of the configuration in an error."""
@@ -122,6 +129,11 @@ SCENES: dict[str, Json] = {
     "own certificate expires": own_certificate(1),
     "own certificate expired": own_certificate(-1),
     "alone": {**site("lost"), "agent": {"alone": True}},
+    "overloaded": site("busy", DOWN, overloaded=True),
+    "missing but serving": silent("web5"),
+    "no gossip": silent("web6", "web7", guard="most failed"),
+    "still out": {"still_out": [{"node": "web8", "services": ["nodes"], "returned_at": "2027-01-01T00:00:00Z"}]},
+    "no tags": {"untagged": ["web9"]},
 }
 
 

@@ -14,6 +14,7 @@ from hashlib import blake2b
 from rosterd.api import schema
 from rosterd.api.acme import differing_accounts
 from rosterd.api.wording import duration
+from rosterd.escaping import first_few
 from rosterd.members.table import ROLE, lost_balancers
 from rosterd.model import Address, Member, Status
 from rosterd.model.member import BalancerState
@@ -226,5 +227,6 @@ def rule_differences(groups: Sequence[Sequence[str]], lists: Mapping[str, RuleLi
 
 
 def _listed(names: Sequence[str]) -> str:
-    shown = [*names[:MAX_SERVICES], *([f"{len(names) - MAX_SERVICES} more"] if len(names) > MAX_SERVICES else [])]
-    return shown[0] if len(shown) == 1 else f"{', '.join(shown[:-1])} and {shown[-1]}"
+    if 1 < len(names) <= MAX_SERVICES:
+        return f"{', '.join(names[:-1])} and {names[-1]}"
+    return first_few(names, MAX_SERVICES)

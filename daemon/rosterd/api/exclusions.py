@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import islice
 
 from rosterd.api import schema
+from rosterd.api.announced_address import with_cause
 from rosterd.api.overview import ALL, STRAY, UNMATCHED, Overview
 from rosterd.model import Member
 from rosterd.policy import Category, Decision
@@ -17,17 +18,14 @@ MAX_NAMES = 20
 MAX_ERRORS = 100
 
 
-def displaced_answer(decision: Decision) -> list[schema.Displaced]:
-    return [
-        {"service": each.service, "server": each.name, "by": each.by} for each in decision.excluded[Category.DISPLACED]
-    ]
+def displaced_answer(decision: Decision, report: Report) -> list[schema.Displaced]:
+    found = (with_cause(report, each) for each in decision.excluded[Category.DISPLACED])
+    return [{"service": each.service, "server": each.name, "by": each.by, "reason": each.reason} for each in found]
 
 
-def barred_answer(decision: Decision) -> list[schema.Barred]:
-    return [
-        {"service": each.service, "server": each.name, "reason": each.reason}
-        for each in decision.excluded[Category.BARRED]
-    ]
+def barred_answer(decision: Decision, report: Report) -> list[schema.Barred]:
+    found = (with_cause(report, each) for each in decision.excluded[Category.BARRED])
+    return [{"service": each.service, "server": each.name, "reason": each.reason} for each in found]
 
 
 def full_answer(decision: Decision) -> list[schema.Full]:

@@ -16,9 +16,13 @@ from urllib.parse import quote, urlsplit
 
 from rosterd.api import schema, server_remedies
 from rosterd.api.acme import acme_stages, is_redirected
+from rosterd.api.announced_address import doubt_about, was_never_reached, with_cause
 from rosterd.api.explain_rules import maintenance, missing_auth_server, redirect_of, verdicts
 from rosterd.api.manual_notes import notes_answer
-from rosterd.api.problems.manual_notes import note_remedy, note_text
+from rosterd.api.problems.gossip_words import RESTORE_TAGS, restore_gossip
+from rosterd.api.problems.manual_notes import how_to_end, joint_notes, note_text
+from rosterd.api.silent_nodes import silent_answer, still_serves
+from rosterd.api.wording import LIMIT_CONNECTIONS
 from rosterd.errors import SettingsError
 from rosterd.hold_reasons import REASONS
 from rosterd.members.flap_damping import DampedMembers
@@ -92,7 +96,7 @@ def stages_of(report: Report, entry: Entry) -> Iterator[Stage]:
     """Yield the stages of a known member, as far as they can be evaluated."""
     is_alive, age_s = entry.status is Status.ALIVE, round(report.now - entry.since)
     text = f"{entry.status.value} for {age_s} s"
-    yield _passes("gossip", text) if is_alive else _fails("gossip", text, remedy=server_remedies.when_gone(entry))
+    yield _passes("gossip", text) if is_alive else _fails("gossip", text, remedy=_remedy_for_gossip(report, entry))
     if isinstance(entry.subject, Quarantined):
         still = " (it still serves with its last valid tags)" if entry.name in _members_serving(report) else ""
         yield _fails("tags", f"{entry.subject.reason}{still}", remedy=server_remedies.when_quarantined(entry))
@@ -182,6 +186,13 @@ def _fails(name: str, text: str, *, remedy: str = "", setting: str = "", service
     return Stage(name=name, holds=False, text=text, remedy=remedy, setting=setting, service=service)
 
 
+def _remedy_for_gossip(report: Report, entry: Entry) -> str:
+    if still_serves(report, entry) and (silent := silent_answer(report, [entry])):
+        return f"it still serves: {restore_gossip(silent)}"
+    remedy = server_remedies.when_gone(entry)
+    return doubt_about(entry) + remedy if entry.status is Status.FAILED and was_never_reached(report, entry) else remedy
+
+
 def _origin(service: ServiceSettings) -> str:
     return ", declared by its members' tags" if service.source == "declared" else ""
 
@@ -193,6 +204,8 @@ def _no_service(report: Report, member: Member) -> Stage:
             if not of_block.items() <= member.tags.items():
                 text = f"the [[declared]] block of {site.name} {mismatch(of_block, member.tags)}"
                 return _fails("service", text, remedy=MATCH_REMEDY, setting="declared.match")
+    if not member.tags:
+        return _fails("service", "it has no tags, so no service matches it", remedy=RESTORE_TAGS)
     if declares(member.tags) and report.claims is None:
         remedy = 'add a [[declared]] block with the names that members may claim, such as hosts = ["*"]'
         return _fails("service", "it declares a service, and the settings allow none", remedy=remedy)
@@ -239,6 +252,7 @@ def _why_no_server(report: Report, decision: Decision, service: ServiceSettings,
     key = service.name, name
     # The last rule removed the server: an earlier one may have let it keep its line.
     if found := next((each for each in reversed(decision.exclusions) if (each.service, each.name) == key), None):
+        found = with_cause(report, found)
         kind, left_s = found.kind, max(0.0, found.until - report.now)
         text = found.reason if math.isinf(left_s) else f"{found.reason}, for another {left_s:.0f} s"
         return _fails(kind.stage, text, remedy=kind.remedy, setting=kind.setting, service=service.name)
@@ -264,7 +278,7 @@ def _state(service: str, server: Server, member: Member | Quarantined | None) ->
     """Return whether the member's tags or an operator have taken the server out."""
     is_whole_node = not isinstance(member, Member) or member.state is server.state
     if server.is_by_hand:
-        remedy = f"run `set server {service}/{server.name} state ready` on its runtime socket"
+        remedy = how_to_end(server.name)
         return _fails("state", f"manually set to {server.state.value} in HAProxy", remedy=remedy, service=service)
     if server.state is not AdminState.READY and server_remedies.is_out_for_health(member, service):
         return _fails("state", server_remedies.UNHEALTHY, remedy=server_remedies.UNHEALTHY_REMEDY, service=service)
@@ -351,7 +365,10 @@ def _remedy_for_check(report: Report, service: str, seen: RunningServer) -> str:
     if seen.check_failure is CheckFailure.REFUSED:
         if report.view and report.view.has_answered(service, seen.name):
             return "it has passed this check before: see whether the application has stopped, and read its log"
-        remedy = server_remedies.when_refused(member, service, seen.port)
+        if member_of(seen.name) == seen.name:
+            remedy = server_remedies.when_refused(member, service, seen.port)
+        else:
+            remedy = server_remedies.REFUSED_IN_RANGE
         if remedy and not _has_check_port(report, service):
             return remedy
     source = server_remedies.check_source(member) if service in (report.claims or {}) else "services.check"
@@ -371,12 +388,21 @@ def _check(report: Report, service: str, seen: RunningServer) -> Stage:
         text = "waiting for its first health check"
         return _fails("check", text, remedy=remedy, setting="services.check", service=service)
     if not seen.up:
-        remedy = _remedy_for_check(report, service, seen)
-        return _fails("check", report.why_down(service, seen), remedy=remedy, setting="services.check", service=service)
+        return _failed_check(report, service, seen)
     if seen.check_off:
         return _passes("check", "turned off in HAProxy", service=service)
     text = f"still up, but the last one failed: {seen.check_failure}" if seen.check_failure else "passing"
     return _passes("check", text, setting="services.check", service=service)
+
+
+def _failed_check(report: Report, service: str, seen: RunningServer) -> Stage:
+    text, entry = report.why_down(service, seen), report.table.entry_of(seen.name)
+    if (service, seen.name) in report.overloaded:
+        return _fails("check", text, remedy=LIMIT_CONNECTIONS, setting="services.server_maxconn", service=service)
+    remedy = _remedy_for_check(report, service, seen)
+    if entry and seen.check_failure.is_unreachable and was_never_reached(report, entry):
+        remedy = doubt_about(entry) + remedy
+    return _fails("check", text, remedy=remedy, setting="services.check", service=service)
 
 
 def with_setting(report: Report, assignment: str) -> Report:
@@ -426,8 +452,10 @@ def explanation(report: Report, name: str, what_if: str = "", client: Address | 
     gets_traffic = entry is not None and entry.name in _members_serving(report, would=bool(what_if))
     if entry is None and (of_static := list(_static_stages(report, name))):
         stages, gets_traffic = of_static, any(stage.holds for stage in of_static)
-    notes = notes_answer(report, entry.name if entry else name)
-    stages += (_fails("state", note_text(row), remedy=note_remedy(row), service=row["service"]) for row in notes)
+    notes = joint_notes(notes_answer(report, entry.name if entry else name))
+    stages += (
+        _fails("state", note_text(row), remedy=how_to_end(row["server"]), service=row["service"]) for row in notes
+    )
     return {
         "node": name,
         "what_if": what_if,

@@ -1,17 +1,20 @@
-"""The manual states of members that have no server at present, as rows of the status."""
+"""The manual states of members that have no server at present, or have returned, as rows of the status."""
 
 from __future__ import annotations
 
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from rosterd.model import member_of
+from rosterd.api.wording import timestamp
+from rosterd.model import Entry, Status, member_of
 
 if TYPE_CHECKING:
     from rosterd.api import schema
     from rosterd.report import Report
 
 MAX_LISTED: Final = 100
+STILL_OUT_AFTER_S: Final = 3600.0
+"""Work on a machine may go on after its reboot. A state that lasts longer was probably forgotten."""
 
 
 def notes_answer(report: Report, name: str = "") -> list[schema.ManualNote]:
@@ -22,8 +25,27 @@ def notes_answer(report: Report, name: str = "") -> list[schema.ManualNote]:
             "service": service,
             "server": server,
             "node": note.node,
+            "alive": _is_alive(report.table.entry_of(server)),
             "address": str(note.address),
             "state": "drain" if note.state.value == "drain" else "maint",
         }
         for (service, server), note in islice(notes, MAX_LISTED)
     ]
+
+
+def _is_alive(entry: Entry | None) -> bool:
+    return entry is not None and entry.status is Status.ALIVE
+
+
+def still_out_answer(report: Report) -> list[schema.StillOut]:
+    """Return a row for each of the first machines whose manual state has long outlasted their return."""
+    rows: dict[str, schema.StillOut] = {}
+    for (service, _), note in report.returned_notes.items():
+        if note.returned_at is None or report.time_of_day < note.returned_at + STILL_OUT_AFTER_S:
+            continue
+        row = rows.setdefault(
+            note.node, {"node": note.node, "services": [], "returned_at": timestamp(note.returned_at)}
+        )
+        if service not in row["services"]:
+            row["services"].append(service)
+    return list(rows.values())[:MAX_LISTED]

@@ -86,6 +86,9 @@ QUARANTINED: Final = "quarantined"
 UNMATCHED: Final = "unmatched"
 """The state of members that are alive and match no service; balancers and registrars are not meant to."""
 
+UNTAGGED: Final = "untagged"
+"""The further state of unmatched members that have no tag at all."""
+
 STRAY: Final = "stray"
 """The state of members that are alive and serve, and are drained or in maintenance in a service that does not exist."""
 
@@ -200,6 +203,8 @@ def _members_by(versions: Iterator[int], services: tuple[ServiceSettings, ...]) 
         found = matching.services_of(subject.tags) if isinstance(subject, Member) else ()
         is_member = isinstance(subject, Member) and subject.role not in (BALANCER_ROLE, "registrar")
         is_unmatched = entry.status is Status.ALIVE and is_member and not found
+        if is_unmatched and isinstance(subject, Member) and not subject.tags:
+            return _member_labels((), entry.status.value, UNMATCHED, UNTAGGED)
         other = QUARANTINED if isinstance(subject, Quarantined) else UNMATCHED if is_unmatched else ALL
         if isinstance(subject, Member) and entry.status is Status.ALIVE and found and subject.stray_states(names):
             other = STRAY

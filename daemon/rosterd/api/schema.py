@@ -241,6 +241,8 @@ class Displaced(TypedDict):
     """Name of the server."""
     by: str
     """Name of the server that has the address and port."""
+    reason: str
+    """The conflict in words, with its likely cause if that is known."""
 
 
 class Barred(TypedDict):
@@ -301,18 +303,42 @@ class HostProblem(TypedDict):
 
 
 class ManualNote(TypedDict):
-    """The manual state of a member that has no server at present. It applies again when the member returns."""
+    """The manual state of a member that has no server at present. It applies again to the same Serf name."""
 
     service: str
     """Name of the service."""
     server: str
-    """Name of the server, which is the member's Serf name."""
+    """Name of the server: the member's Serf name, with the port if it has a range."""
     node: str
     """Display name: the tag `node`, or else the Serf name."""
+    alive: bool
+    """True if the member is alive, and lacks this server for another reason, such as its tags."""
     address: str
     """Address at which the member has to return."""
     state: Literal["drain", "maint"]
     """State that an operator has set."""
+
+
+class StillOut(TypedDict):
+    """A machine whose manual state has outlasted its return by an hour."""
+
+    node: str
+    """Display name: the tag `node`, or else the Serf name."""
+    services: list[str]
+    """The services in which it has such a state."""
+    returned_at: str
+    """When it returned, in UTC."""
+
+
+class SilentNodes(TypedDict):
+    """The machines that gossip reports as failed, although they pass their health checks and take requests."""
+
+    nodes: list[str]
+    """The names of the nodes or Docker hosts; at most 20."""
+    nodes_total: int
+    """The number of these machines."""
+    ports: list[int]
+    """The gossip ports of both sides."""
 
 
 class MissingNode(TypedDict):
@@ -328,6 +354,8 @@ class MissingNode(TypedDict):
     """Whether its gossip port takes connections while a join fails, as with another gossip key."""
     warning: bool
     """Whether it makes the status a warning; see `serf.missing_warning_s`."""
+    serves: bool
+    """Whether it still passes a health check and takes requests."""
 
 
 class StaleMount(TypedDict):
@@ -939,6 +967,8 @@ class Service(Traffic):
     unless it is a canary."""
     expected_up: int | None
     """Number of servers that should be up, `services.expected_up`; null if all should be."""
+    overloaded: bool
+    """True if a server has just timed out on new connections or checks, while it responded to earlier requests."""
     idle: bool
     """True if it has no members, and `services.may_be_empty` allows that."""
     check_interval_s: float | None
@@ -1115,6 +1145,12 @@ class Facts(TypedDict):
     """Machines that have been missing for between a minute and a week, or that refuse to join; at most 64."""
     manual_notes: list[ManualNote]
     """Manual states of members that are away; at most 100."""
+    still_out: list[StillOut]
+    """Machines whose manual state has outlasted their return by an hour; at most 100."""
+    silent_nodes: SilentNodes | None
+    """Null unless gossip has lost a machine that still serves."""
+    untagged: list[str]
+    """The Serf names of members that are alive and have no tag at all; at most 20."""
     crashing: list[Crashing]
     """The sites, workers and databases on Docker hosts that keep crashing; at most 100."""
     full_disks: list[str]

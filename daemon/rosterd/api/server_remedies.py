@@ -14,6 +14,8 @@ from rosterd_node.tags import PORT_SOURCE, REGISTRAR, is_unhealthy
 UNHEALTHY = "Docker calls its container unhealthy"
 UNHEALTHY_REMEDY = f"`{advice.HEALTH_LOG}` should show why its HEALTHCHECK fails; it returns once that passes"
 
+REFUSED_IN_RANGE = "have a process listen on 0.0.0.0 at each port of its range, or correct the tags port and port_count"
+
 _START_AGENT = "start its Serf agent and join it to the cluster"
 _CHECK_AGENT = "see that its machine and its Serf agent run, and that its gossip port is reachable by TCP and UDP"
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from itertools import islice
 from typing import Literal, cast
 
@@ -24,12 +23,13 @@ from rosterd.api.exclusions import (
     unmatched_answer,
     unused_tags_answer,
 )
-from rosterd.api.manual_notes import notes_answer
+from rosterd.api.manual_notes import notes_answer, still_out_answer
 from rosterd.api.other_backends import other_backends_answer
-from rosterd.api.overview import ALL, EVERYTHING, SUSPECT, Cut, Overview, Selection, cut
+from rosterd.api.overview import ALL, EVERYTHING, SUSPECT, UNTAGGED, Cut, Overview, Selection, cut
 from rosterd.api.schema import Ejected, Proxy, Zone
+from rosterd.api.silent_nodes import machine_of, silent_answer, silent_members
 from rosterd.api.urls import urls_of
-from rosterd.api.wording import UNKNOWN_STATE
+from rosterd.api.wording import UNKNOWN_STATE, timestamp
 from rosterd.certificates.changes import CertificateFile, CopyChange
 from rosterd.model import (
     Action,
@@ -279,6 +279,7 @@ def _service(
         "canary": known.canaries.get(service),
         "min_servers": min_serving(settings) if settings else 1,
         "expected_up": settings.expected_up if settings else None,
+        "overloaded": any(of == service for of, _ in report.overloaded),
         "idle": service in known.idle,
         "check_interval_s": settings.check.interval_s * factor if settings else None,
         "check_interval_factor": factor,
@@ -514,7 +515,8 @@ def status_frame(
 ) -> schema.Facts:
     """Return the whole response except the server rows and the verdict."""
     report, serving = overview.report, overview.serving
-    decision, idle = report.decided, overview.idle
+    decision, idle, silent = report.decided, overview.idle, silent_members(report)
+    silent_nodes = set(map(machine_of, silent))
     added = {main: canary["serving"] for main, canary in _canaries(overview).items()}
     has_enough = all(
         serving.get(each.name, 0) + added.get(each.name, 0) >= min_serving(each)
@@ -541,15 +543,18 @@ def status_frame(
         },
         "guard": decision.guard,
         "guard_overridden": decision.guard_overridden,
-        "displaced": displaced_answer(decision),
-        "barred": barred_answer(decision),
+        "displaced": displaced_answer(decision, report),
+        "barred": barred_answer(decision, report),
         "full": full_answer(decision),
         "damped": damped_answer(decision, report),
         "quarantined": quarantined_answer(decision),
         "declaration_errors": declaration_errors_answer(report),
         "host_problems": host_problems_answer(report),
-        "missing_nodes": [_missing_node(each) for each in report.missing_nodes],
+        "missing_nodes": [_missing_node(each, silent_nodes) for each in report.missing_nodes],
         "manual_notes": notes_answer(report),
+        "still_out": still_out_answer(report),
+        "silent_nodes": silent_answer(report, silent),
+        "untagged": list(overview.members.get((ALL, UNTAGGED), ())[:MAX_NAMES]),
         "crashing": crashing_answer(report),
         "full_disks": list(report.full_disks),
         "stale_mounts": [{"file": each.file, "renamed_to": each.renamed_to} for each in report.stale_mounts],
@@ -672,28 +677,25 @@ def _other_certificate(file: CertificateFile, now: float) -> schema.OtherCertifi
     at = file.expires_at
     return {
         "file": file.file,
-        "expires_at": None if at is None else _timestamp(at),
+        "expires_at": None if at is None else timestamp(at),
         "expires_in_s": None if at is None else round(at - now),
         "error": file.error,
     }
 
 
-def _missing_node(node: MissingNode) -> schema.MissingNode:
+def _missing_node(node: MissingNode, silent: Collection[str]) -> schema.MissingNode:
     return {
         "node": node.node,
         "address": str(node.address),
-        "since": _timestamp(node.since),
+        "since": timestamp(node.since),
         "refuses": node.refuses,
         "warning": node.is_warning,
+        "serves": node.node in silent,
     }
 
 
 def day_of(time: float) -> str:
-    return _timestamp(time)[:10]
-
-
-def _timestamp(time: float) -> str:
-    return datetime.fromtimestamp(time, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    return timestamp(time)[:10]
 
 
 def _generations(report: Report) -> schema.Generations:

@@ -6,6 +6,7 @@ results are plain text; the caller escapes them.
 
 from __future__ import annotations
 
+import time
 from collections import Counter
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -34,6 +35,9 @@ ERROR_WINDOW_S = 60
 SPARKLINE_S = 300
 
 HIGH_ERROR_RATIO = 0.01
+
+LIMIT_CONNECTIONS = "limit each server's connections with server_maxconn, or with `maxconn` in your own haproxy.cfg"
+"""The remedy for an overloaded service."""
 
 
 class Mood(Enum):
@@ -65,8 +69,8 @@ def counted(number: int, noun: str) -> str:
     return f"{number} {noun}{'' if number == 1 else 's'}"
 
 
-def and_more(first: str, total: int) -> str:
-    return f"{first} and {total - 1} more" if total > 1 else first
+def timestamp(unix_time: float) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(unix_time))
 
 
 def _figure(number: int | None) -> str:
@@ -128,7 +132,7 @@ def deploy_lines(status: schema.Facts) -> Iterator[str]:
 
 def why_down(row: ServerRow) -> str:
     result, reason = row.get("check") or "", row.get("down_reason") or ""
-    if result.endswith("OK") and not reason.startswith("health check overdue"):
+    if result.endswith("OK") and not reason.startswith(("health check overdue", "probably overloaded")):
         return "health check passed: still recovering, or set down by an agent check or command"
     return reason or f"health check failed{f': {result}' if result else ''}"
 

@@ -7,7 +7,6 @@ them. They are repeated until the daemon shows the state too, since a reload may
 from __future__ import annotations
 
 import asyncio
-import re
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -15,6 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from rosterd.api.server_names import is_renamed_at_each_start
 from rosterd.cli.cluster import (
     ANSWER_WITHIN_S,
     agent_of,
@@ -41,7 +41,7 @@ from rosterd.model import (
 from rosterd.proxy.socket import HAProxySocket, carry_out, observe
 from rosterd.reconcile.observer import MAX_FULL_POLL_S
 from rosterd.serf.forget_query import END_NOTES, UNKNOWN
-from rosterd.serf.node_names import one_port_refusal
+from rosterd.serf.node_names import choice_among, one_port_refusal
 from rosterd.serf.own_node import own_name
 from rosterd.serf.rpc import ask_balancers
 from rosterd.serf.server_use_query import payload_for
@@ -68,11 +68,6 @@ class Target:
     def __str__(self) -> str:
         return "/".join((self.node, *self.services))
 
-    @property
-    def is_renamed_at_each_start(self) -> bool:
-        """True for rosterd's own agents, whose Serf name is the node's with a random suffix."""
-        return bool(re.fullmatch(rf"{re.escape(self.node)}-[0-9a-f]{{6}}", self.name))
-
     def has(self, service: str, server: str) -> bool:
         return member_of(server) == self.name and (not self.services or service in self.services)
 
@@ -90,7 +85,8 @@ def find_target(path: str, status: schema.Status, members: schema.Members) -> Ta
     held = {row["name"]: row["node"] for row in rows if row["name"] in served}
     noted = {member_of(row["server"]): row["node"] for row in status["manual_notes"]}
     away = {member: node for member, node in noted.items() if name in (member, node)}
-    found = alive or held or away
+    gone = {row["name"]: row["node"] for row in rows[:1]}  # so that `ready` can be repeated while the node is away
+    found = alive or held or away or gone
     if not found and member_of(name) != name and member_of(name) in served:
         raise NodeUnknown(one_port_refusal(name))
     if not found:
@@ -99,7 +95,7 @@ def find_target(path: str, status: schema.Status, members: schema.Members) -> Ta
             "template, use `disable server` or `enable server` on HAProxy's socket"
         )
     if len(found) > 1:
-        raise NodeUnknown(f"{name!r} is the name of {len(found)} nodes; give one of these: {', '.join(sorted(found))}")
+        raise NodeUnknown(f"{name!r} is the name of {len(found)} nodes; {choice_among(name, sorted(found))}")
     ((serf_name, node),) = found.items()
     return Target(serf_name, node, tuple(services))
 
@@ -223,7 +219,7 @@ class LocalCommand:
             elif weightless := _weightless_in(target, status):
                 show_line(f"{target.node} stays out of {weightless}, by its tags or its weight")
         for target in targets:
-            if state is not AdminState.READY and target.is_renamed_at_each_start:
+            if state is not AdminState.READY and is_renamed_at_each_start(target.name, target.node):
                 show_line(f"a restart of {target.node} or of its agent ends this state: without --local, it would last")
         rows = await self._converge(targets, state)
         await announce_act(self._agent, f"{state.value} --local {' '.join(names)}", self._reason)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from rosterd import __version__
@@ -72,7 +72,8 @@ class Control:
             complete=loop.startup.is_complete,
             table=loop.membership.table,
             decision=decider.decision,
-            view=decider.outcome.view if decider.outcome else None,
+            # A first passing check causes no decision, so the last one's input may lack it.
+            view=replace(decider.outcome.view, answered=haproxy.answered) if decider.outcome else None,
             weights=loop.weighting.weights,
             planned=loop.planner.planned,
             template_servers=loop.membership.template_servers,
@@ -89,6 +90,8 @@ class Control:
             host_problems=agent.snapshot.host_problems if agent.snapshot else (),
             missing_nodes=agent.missing_nodes,
             manual_notes=haproxy.manual.notes.away(decider.served),
+            returned_notes=haproxy.manual.notes.returned(decider.served),
+            overloaded=loop.observer.overload.servers,
             blocked_udp=agent.snapshot.blocked_udp if agent.snapshot else None,
             full_disks=tuple(map(str, self.disks.full)),
             stale_mounts=self.mounts.stale,

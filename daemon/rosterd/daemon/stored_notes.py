@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from dataclasses import replace
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, Final
@@ -58,6 +57,8 @@ class StoredNotes:
                 "node": note.node,
                 "address": str(note.address),
                 "state": note.state.value,
+                "awaits_return": note.awaits_return,
+                "returned_at": note.returned_at,
             }
             for (service, name), note in notes.items()
         ]
@@ -84,7 +85,14 @@ def _notes_in(stored: Any) -> Mapping[ServerKey, ManualNote]:  # noqa: ANN401  a
     for row in stored["servers"]:
         if not NAME.fullmatch(row["server"]):
             raise ValueError(f"{row['server']!r} is no server's name")
-        note = ManualNote(_STATES[row["state"]], ip_address(row["address"]), str(row["node"]))
         name = port_name(row["server"], int(row["port"])) if "port" in row else row["server"]
-        notes[str(row["service"]), name] = replace(note, is_of_machine=bool(row.get("is_of_machine", True)))
+        returned_at = row.get("returned_at")  # 0.9.0 has stored nothing about a return
+        notes[str(row["service"]), name] = ManualNote(
+            _STATES[row["state"]],
+            ip_address(row["address"]),
+            str(row["node"]),
+            is_of_machine=bool(row.get("is_of_machine", True)),
+            awaits_return=bool(row.get("awaits_return")),
+            returned_at=None if returned_at is None else float(returned_at),
+        )
     return notes

@@ -278,6 +278,7 @@ _OF_MEMBERS: Final[Mapping[str, _Rule]] = {
     kinds.GUARD_OVERRIDDEN.word: _guard,
     kinds.RULES_DIFFER.word: _always("the balancers that respond have the same rules", is_well=False),
     kinds.UNFINISHED.word: _unfinished,
+    kinds.STILL_OUT.word: _always("{subject} is away again, or has no manual state", is_well=False),
     kinds.AGENT.word: _always("the Serf agent responds again"),
 }
 """These need the Serf agent."""

@@ -14,7 +14,7 @@ from rosterd.notify.endings import MAX_NAMED, ending_of, is_about_servers
 from rosterd.notify.evidence import Evidence
 from rosterd.notify.incidents import MAX_NAMES, Finding, Incidents, Key, Observation
 
-_SYMPTOMS: Final = (kinds.DOWN, kinds.DEGRADED, kinds.GUARD)
+_SYMPTOMS: Final = (kinds.DOWN, kinds.DEGRADED, kinds.GUARD, kinds.NO_GOSSIP)
 _HIDING_OTHERS: Final = (kinds.HAPROXY, kinds.NOT_READY)
 MAX_LINES: Final = 3
 
@@ -36,10 +36,10 @@ def observation_of(seen: Evidence, known: Incidents, elapsed_s: float, time_of_d
 
 
 def findings_in(seen: Evidence) -> dict[Key, Finding]:
-    """Return the problems that fail `status --check`. Those with one key are lines of one finding."""
+    """Return the problems that fail `status --check`, and the reminders. Those with one key make one finding."""
     by_key: dict[Key, list[Problem]] = {}
     for problem in seen.problems:
-        if problem.fails_check and not _is_muted(problem.key, seen):
+        if (problem.fails_check or problem.kind.is_reminder) and not _is_muted(problem.key, seen):
             by_key.setdefault(problem.key, []).append(problem)
     return {key: _with_service(_finding(lines), seen) for key, lines in by_key.items()}
 

@@ -38,7 +38,7 @@ Key: TypeAlias = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A problem that fails `status --check`, in words that may leave the balancer. `severity` is that exit code."""
+    """A problem in words that may leave the balancer. `severity` is its exit code of `status --check`."""
 
     kind: str
     subject: str
@@ -58,6 +58,11 @@ class Finding:
     @property
     def key(self) -> Key:
         return self.kind, self.subject
+
+    @property
+    def is_reminder(self) -> bool:
+        """True for a note that fails no check. It is sent once, and its end is not."""
+        return self.severity == 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -57,7 +57,7 @@ class Outbox:
                 knows = not is_end
             latest[notice.finding.key] = notice
         lasting = [each for each in latest.values() if each.ended_at is None]
-        ends = [each for each in latest.values() if each.ended_at is not None]
+        ends = [each for each in latest.values() if each.ended_at is not None and not each.finding.is_reminder]
         retry_at = 0.0 if self.is_partly_accepted else self.retry_at
         return replace(self, notices=(*lasting, *ends[-MAX_ENDS:]), retry_at=retry_at, knows_that_messages_wait=knows)
 

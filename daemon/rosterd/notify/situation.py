@@ -15,7 +15,7 @@ _NOT_SERVED: Final = "not served by {}"
 
 
 def situation_of(seen: Evidence) -> Situation:
-    return Situation(_clients(seen), tuple(findings_in(seen).values()))
+    return Situation(_clients(seen), tuple(each for each in findings_in(seen).values() if not each.is_reminder))
 
 
 def _clients(seen: Evidence) -> str:

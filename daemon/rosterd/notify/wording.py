@@ -10,7 +10,10 @@ from typing import Final, Literal
 from rosterd.escaping import escaped, first_few
 from rosterd.notify.incidents import Ending, Finding, Key, Notice
 
-CRITICAL: Final = 2
+_SEVERITIES: Final = ("NOTE", "WARNING", "CRITICAL")
+_LEVELS: Final[tuple[Literal["info", "warning", "failure"], ...]] = ("info", "warning", "failure")
+"""The word and Apprise's type of a lasting problem, by its severity."""
+
 MAX_TEXTS: Final = 3
 """Further problems of one kind are only named."""
 MAX_NAMED: Final = 10
@@ -64,7 +67,7 @@ def message_of(balancer: str, notices: Iterable[Notice], situation: Situation | 
     title = _inert(f"Balancer {balancer}: {_summary(first)}{_and_others(first, others)}", MAX_TITLE)
     if not lasting:
         return Message(title, body, "success" if all(_ending(each).is_well for each in ended) else "info")
-    return Message(title, body, "failure" if first.finding.severity == CRITICAL else "warning")
+    return Message(title, body, _LEVELS[first.finding.severity])
 
 
 def _rank(notice: Notice) -> tuple[bool, int, bool, bool, Key]:
@@ -85,7 +88,7 @@ def _lasting_lines(alike: Sequence[Notice]) -> Iterator[str]:
     for notice in alike[:MAX_TEXTS]:
         yield from _causes(notice, "-")
     yield from _rest(alike)
-    if (spells := max(each.spells for each in alike)) > 1:
+    if (spells := max(each.spells for each in alike)) > 1 and not alike[0].finding.is_reminder:
         yield f"It has appeared {spells} times. Its end is sent once it stays away."
     yield f"Remedy: {alike[0].finding.remedy}"
 
@@ -159,7 +162,7 @@ def _heading(notice: Notice) -> str:
 def _state(notice: Notice) -> str:
     if notice.ended_at is not None:
         return "RESOLVED" if _ending(notice).is_well else "UPDATE"
-    return "CRITICAL" if notice.finding.severity == CRITICAL else "WARNING"
+    return _SEVERITIES[notice.finding.severity]
 
 
 def _time(unix_time: float) -> str:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from rosterd.members.table import Table
-from rosterd.model import Address, AdminState, Running, ServerKey, Status, member_of, port_name
+from rosterd.model import Address, AdminState, Entry, Running, ServerKey, Status, member_of, port_name
 from rosterd.policy import ServersByBackend
 from rosterd.policy.candidates import Ports, wanted_names
 from rosterd_node.tags import MAX_PORTS
@@ -31,6 +31,10 @@ class ManualNote:
     """True while HAProxy does not hold the state: from the removal of the server until it shows the state again."""
     is_of_machine: bool = True
     """False if another port of the machine is in the service without a manual state."""
+    awaits_return: bool = False
+    """The member has left or failed with this state."""
+    returned_at: float | None = None
+    """When the member came back with this state, in Unix time."""
 
 
 class ManualNotes:
@@ -67,7 +71,9 @@ class ManualNotes:
         self._set({**self.all, **added})
         self._end(given_up)
 
-    def follow(self, states: Mapping[ServerKey, AdminState], lines: ServersByBackend, table: Table) -> None:
+    def follow(
+        self, states: Mapping[ServerKey, AdminState], lines: ServersByBackend, table: Table, time_of_day: float
+    ) -> None:
         """Update the notes after a decision for these `lines`; `states` are the manual states that HAProxy holds."""
         if not (states or self.all or self._ended):
             return
@@ -77,7 +83,7 @@ class ManualNotes:
             if key[0] not in lines or key in self._ended:
                 continue
             if note := _next_note(key, self.all.get(key), states.get(key), lines, table):
-                notes[key] = note
+                notes[key] = _with_return(note, table.entry_of(key[1]), time_of_day)
         for key in [key for key in notes if _is_away(key, lines)][:-MAX_AWAY]:
             del notes[key]
         self._set(_with_extent(notes, lines))
@@ -100,6 +106,12 @@ class ManualNotes:
     def away(self, lines: ServersByBackend) -> Mapping[ServerKey, ManualNote]:
         """Return the notes of the members that have no server among these `lines`."""
         return {key: self.all[key] for key in self.pending if _is_away(key, lines)}
+
+    def returned(self, lines: ServersByBackend) -> Mapping[ServerKey, ManualNote]:
+        """Return the notes of the servers among these `lines` whose members have come back with their state."""
+        return {
+            key: note for key, note in self.all.items() if note.returned_at is not None and not _is_away(key, lines)
+        }
 
     def _end(self, keys: Collection[ServerKey]) -> None:
         if ended := frozenset(keys):
@@ -141,7 +153,10 @@ def _next_note(
 ) -> ManualNote | None:
     server = lines[key[0]].get(key[1])
     if server is not None and state is not None:
-        return _new_note(key, state, server.address, table)
+        shown = _new_note(key, state, server.address, table)
+        if shown and note and note.state is state:
+            return replace(shown, awaits_return=note.awaits_return, returned_at=note.returned_at)
+        return shown
     if server is not None:
         # Unless the note is pending, HAProxy has held the state, and an operator or a tag has ended it there.
         return note if note is not None and note.is_pending else None
@@ -150,6 +165,15 @@ def _next_note(
     if note is None:
         return None
     return note if note.is_pending else replace(note, is_pending=True)
+
+
+def _with_return(note: ManualNote, entry: Entry | None, time_of_day: float) -> ManualNote:
+    """Follow the member's absence and return. That the local agent does not list a member shows neither."""
+    if entry is None or entry.status is Status.UNSEEN:
+        return note
+    if entry.status is Status.ALIVE:
+        return replace(note, awaits_return=False, returned_at=time_of_day) if note.awaits_return else note
+    return note if note.awaits_return else replace(note, awaits_return=True, returned_at=None)
 
 
 def _new_note(key: ServerKey, state: AdminState, address: Address | None, table: Table) -> ManualNote | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -31,10 +32,11 @@ from rosterd.model.layered import changed_keys
 from rosterd.model.running import CheckFailure
 from rosterd.policy import ServersByBackend
 from rosterd.proxy.reload import Master
-from rosterd.proxy.runtime_api.stats import MAX_STAT_QUERIES, status_question, statuses_in
+from rosterd.proxy.runtime_api.stats import MAX_STAT_QUERIES, counters_in, status_question, statuses_in
 from rosterd.proxy.runtime_api.worker import MAX_ASKED, PartialQuery, observation_of
 from rosterd.proxy.socket import HAProxySocket, observe
 from rosterd.reconcile.journal import Journal
+from rosterd.reconcile.overload import Overload
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.planning.transitions import Transitions
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership, Silence
@@ -229,6 +231,7 @@ class Observer:
         """Whether the last poll found that HAProxy, including its master, has exited since it last responded."""
         self.check_statuses: Mapping[ServerKey, str] = {}
         """The HTTP status that failed the last check of a server."""
+        self.overload = Overload()
         self._failing: dict[ServerKey, int] = {}
         self._has_responded = False
         self._is_awaited = False
@@ -295,6 +298,7 @@ class Observer:
         members = self._membership
         await self._steps.run(partial(haproxy.see, running, now, members.template_servers, members.own_weights))
         await self._read_check_statuses(running, changed)
+        await self._look_for_overload(running, changed, now)
 
     def see_last(self, backends: Mapping[str, Mapping[str, RunningServer]]) -> None:
         """Take a worker's servers from just before its reload: an operator may have changed one since the last poll."""
@@ -321,7 +325,7 @@ class Observer:
         is_by_reload = settings.proxy.apply_mode == "reload"
         if settings.policy.stable_addresses:
             lasting = {key: state for key, state in manual.all.items() if state is AdminState.MAINT or not is_by_reload}
-            manual.notes.follow(lasting, outcome.decision.lines, outcome.table)
+            manual.notes.follow(lasting, outcome.decision.lines, outcome.table, time.time())
         if is_by_reload:
             manual.restore_only(())
         elif self._haproxy.running is not None:
@@ -400,6 +404,13 @@ class Observer:
             query = status_question(islice(self._failing.values(), MAX_STAT_QUERIES))
             known = {**self.check_statuses, **statuses_in(await self._runtime.ask(query))}
             self.check_statuses = {key: status for key, status in known.items() if key in self._failing}
+
+    async def _look_for_overload(self, running: Running, changed: Iterable[ServerKey], now: float) -> None:
+        """Read the counters of the servers that time out. Only messages use them, so an error here is ignored."""
+        if ids := self.overload.see(running, changed, now):
+            with suppress(ProxyError):
+                response = await self._runtime.ask(status_question(ids[:MAX_STAT_QUERIES]))
+                self.overload.take(dict(counters_in(response)), now)
 
 
 def _pause_s(took_s: float, factor: float) -> float:

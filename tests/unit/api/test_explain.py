@@ -51,13 +51,19 @@ REASONS = {
     ),
     "address": (
         report(record("web-1", "192.0.2.1")),
-        "address 192.0.2.1 is in none of policy.networks: if the node is yours, add",
+        (
+            "address 192.0.2.1 is in none of policy.networks: its agent announces 192.0.2.1: if that is a NAT "
+            "address or docker0, set Serf's key `interface` on that machine; otherwise, if the node is yours, add"
+        ),
     ),
     "static server": (
         report(WEB, view=replace(EMPTY, template_servers={"nodes": {"web-1": None}})),
         "the template has a server of its own by this name: rename one of the two, or delete its line",
     ),
-    "endpoint": (report(record("a"), WEB), "a has the same address and port: give one of the two another port"),
+    "endpoint": (
+        report(record("a")._replace(port=7947), WEB),
+        "a has the same address and port: give one of the two another port",
+    ),
     "damping": (report(*OTHERS, WEB, view=FLAPS), "damped for flapping, for another 40 s: find out why"),
     "room": (report(*OTHERS, WEB), "the service is full (max_servers = 2): raise services.max_servers"),
     "drain": (report(record("web-1", state="drain")), "tagged state=drain: run `rosterd ready web-1`"),
@@ -65,7 +71,7 @@ REASONS = {
     "unhealthy and drained": (report(record("web-1", state="drain", **UNHEALTHY)), "tagged state=drain"),
     "manual state": (
         report(WEB, view=MANUAL),
-        "manually set to maint in HAProxy: run `set server nodes/web-1 state ready`",
+        "manually set to maint in HAProxy: to end that, run `rosterd ready --local web-1`",
     ),
     "weight": (report(record("web-1", weight="0")), "its weight is 0: raise its `weight` tag or services.weight"),
     "HAProxy": (replace(report(WEB), running=None, proxy_error="no socket"), "no socket: start HAProxy, or check"),

@@ -12,6 +12,7 @@ from rosterd.model.counters import Sample
 from rosterd.notify.evidence import Evidence
 from rosterd.notify.findings import findings_in, observation_of
 from rosterd.notify.incidents import Incidents, advance
+from rosterd.notify.outbox import Outbox
 from rosterd.notify.situation import situation_of
 from rosterd.notify.wording import message_of
 from rosterd.settings import ServiceSettings
@@ -26,6 +27,7 @@ from tests.support.problem_scenes import (
     backend,
     missing,
     own_certificate,
+    silent,
     site,
     status_with,
 )
@@ -230,3 +232,18 @@ def test_good_responses_from_before_the_errors_are_no_evidence():
     for slot, sample in enumerate([Sample(1000, 0), Sample(100, 50), *[None] * 7, Sample(1, 1)]):
         watch.note([ServiceSettings(name="api")], {"api": sample} if sample else {}, (), 10.0 * slot)
     assert (watch.degraded, watch.since_degraded) == ({}, {"api": Sample(1, 1)})
+
+
+def test_forgotten_manual_state_is_sent_once():
+    outbox, sent = Outbox(), []
+    for news, situation in news_of(*[SCENES["still out"]] * 4, {}):
+        assert situation.findings == ()
+        sent += Outbox().with_news(news).notices
+        outbox = outbox.with_news(news)
+    assert [message_of("lb", [each]).level for each in sent] == ["info"]
+    assert outbox.notices == (), "a receiver that was away gets no outdated reminder"
+
+
+def test_blocked_gossip_is_one_alert_although_machines_fail_one_by_one():
+    scenes = silent("web1", guard="score 7"), silent("web1", "web2", guard="score 7"), {}
+    assert [each.level for each in messages(*scenes)] == ["warning", WELL]

@@ -149,13 +149,13 @@ def test_manual_state_of_a_whole_machine_follows_its_count(before, disabled, cou
     balancer, notes = Balancer(), ManualNotes()
     states = {("nodes", name): AdminState.MAINT for name in disabled}
     lines = balancer.receives(0, before, web(2)).lines
-    notes.follow(states, lines, balancer.table)
+    notes.follow(states, lines, balancer.table, 0.0)
     if reboots:
         states, lines = {}, balancer.receives(1, before._replace(status=b"left"), web(2)).lines
-        notes.follow(states, lines, balancer.table)
+        notes.follow(states, lines, balancer.table, 0.0)
     for now in (2, 3):
         decision = balancer.receives(now, machine(count=count), web(2))
         notes.follow_ranges(balancer.table, Ports([NODES]), lines)
         lines = decision.lines
-        notes.follow(states, lines, balancer.table)
+        notes.follow(states, lines, balancer.table, 0.0)
     assert sorted(name for _, name in notes.all) == expected

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 from typing import Any
+from unittest.mock import ANY
 
 import pytest
 from hypothesis import given
@@ -65,6 +66,9 @@ class TestStatus:
             "host_problems": [],
             "missing_nodes": [],
             "manual_notes": [],
+            "still_out": [],
+            "silent_nodes": None,
+            "untagged": [],
             "crashing": [],
             "full_disks": [],
             "stale_mounts": [],
@@ -132,6 +136,7 @@ class TestStatus:
                     "min_servers": 1,
                     "expected_up": None,
                     "idle": False,
+                    "overloaded": False,
                     "check_interval_s": 2.0,
                     "check_interval_factor": 1,
                     "states": {"up": 0, "down": 1, "unknown": 1, "drain": 0, "maint": 0},
@@ -197,7 +202,7 @@ class TestStatus:
             ],
             "guard": "",
             "guard_overridden": "",
-            "displaced": [{"service": "nodes", "server": "web-3", "by": "web-1"}],
+            "displaced": [{"service": "nodes", "server": "web-3", "by": "web-1", "reason": ANY}],
             "barred": [{"service": "nodes", "server": "lo", "reason": BARRED}],
             "full": [],
             "damped": [{"service": "nodes", "server": "web-4", "for_s": 40.0}],

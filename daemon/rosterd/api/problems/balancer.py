@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING, Final
 
 from rosterd.api import wording
 from rosterd.api.problems import kinds
+from rosterd.api.problems.gossip_words import restore_gossip
 from rosterd.api.problems.kinds import Kind, Problem
 from rosterd.api.wording import states_in
+from rosterd.escaping import first_few
 from rosterd_node.outgoing import describe_pause
 
 if TYPE_CHECKING:
@@ -20,6 +22,8 @@ OPEN_GOSSIP: Final = (
     "gossip is not encrypted and policy.networks is empty, so any host that reaches the gossip port can receive "
     "traffic: set encrypt_key for the agents, or policy.networks"
 )
+
+MAX_NAMED: Final = 3
 
 _LEADING_FILE = re.compile(r"(?:\S+ \()?(?P<file>[\w./-]+\.(?:toml|j2|cfg))[:,) ]")
 """As in `FILE:3: ...` and `KEY (FILE): ...`."""
@@ -43,12 +47,15 @@ def of_parts(status: schema.Facts) -> Iterator[Problem]:
 
 
 def of_gossip(status: schema.Facts) -> Iterator[Problem]:
-    if status["guard"]:
-        yield _problem(kinds.GUARD, f"no failed member is removed: {status['guard']}")
+    if status["guard"] and (silent := status.get("silent_nodes")):
+        yield _no_gossip(silent, status["guard"])
+    elif status["guard"]:
+        effect = "failed members are kept while they answer" if _removes_dead(status) else "no failed member is removed"
+        yield _problem(kinds.GUARD, f"{effect}: {status['guard']}")
     if overridden := status.get("guard_overridden"):
         yield _problem(kinds.GUARD_OVERRIDDEN, f"failed members are removed although {overridden}")
     if blocked := status.get("blocked_udp"):
-        members = wording.and_more(blocked["members"][0], blocked["members_total"])
+        members = first_few(blocked["members"], 1, blocked["members_total"])
         text = f"gossip reaches {members} by TCP, but not by UDP, so drains fail and changes arrive late"
         ports = " and ".join(map(str, blocked["ports"]))
         remedy = f"open UDP port {ports} in both directions, in each firewall"
@@ -58,6 +65,20 @@ def of_gossip(status: schema.Facts) -> Iterator[Problem]:
     if status["agent"].get("alone") and any(map(_lacks_members, status["services"])):
         remedy = "if the nodes' agents run, run `serf join BALANCER` on one of them, and list some nodes in serf.seeds"
         yield _problem(kinds.ALONE, f"this balancer is alone in its cluster: {remedy}")
+
+
+def _removes_dead(status: schema.Facts) -> bool:
+    """Return whether the hold of a dead server has an end, as it has after a scale-in."""
+    rows = (row for service in status["services"] for row in service["servers"])
+    return any(row["up"] is False and row.get("kept_for_s") is not None for row in rows)
+
+
+def _no_gossip(silent: schema.SilentNodes, guard: str) -> Problem:
+    """Return the one problem for the guard, and for the machines that it keeps in service."""
+    nodes = first_few(silent["nodes"], MAX_NAMED, silent["nodes_total"])
+    serve = "serves" if silent["nodes_total"] == 1 else "serve"
+    text = f"gossip does not reach {nodes}, which still {serve}: {restore_gossip(silent)} ({guard})"
+    return Problem(kinds.NO_GOSSIP, "", text, detail=nodes)
 
 
 def _lacks_members(service: schema.Service) -> bool:

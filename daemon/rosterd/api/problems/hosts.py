@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from rosterd.api.problems import kinds
+from rosterd.api.problems.gossip_words import restore_gossip
 from rosterd.api.problems.kinds import Problem
 from rosterd_node import advice
 
@@ -26,11 +27,21 @@ def of_hosts(status: schema.Facts) -> Iterator[Problem]:
 
 
 def of_missing_nodes(status: schema.Facts) -> Iterator[Problem]:
+    silent = status.get("silent_nodes")
     for row in status.get("missing_nodes", ()):
-        if row["refuses"]:
-            text = f"{row['address']} answers but does not join, so it may have another gossip key"
-        else:
-            text = f"{row['address']} failed at {row['since']} without leaving"
-        forget = f"if it is gone for good, run `{advice.rosterd('forget', row['node'])}`"
-        kind = kinds.MISSING if row["warning"] else kinds.LONG_MISSING
-        yield Problem(kind, row["node"], f"{row['node']} at {text}; {forget}")
+        if not (silent and row.get("serves")) or row["refuses"]:
+            yield _lost(row)
+        elif not status["guard"]:  # else the guard's problem tells of it
+            text = f"gossip does not reach {row['node']} at {row['address']}, which still serves for now"
+            kind = kinds.MISSING_BUT_SERVING if row["warning"] else kinds.LONG_MISSING
+            yield Problem(kind, row["node"], f"{text}: {restore_gossip(silent)}")
+
+
+def _lost(row: schema.MissingNode) -> Problem:
+    if row["refuses"]:
+        text = f"{row['address']} answers but does not join, so it may have another gossip key"
+    else:
+        text = f"{row['address']} failed at {row['since']} without leaving"
+    forget = f"if it is gone for good, run `{advice.rosterd('forget', row['node'])}`"
+    kind = kinds.MISSING if row["warning"] else kinds.LONG_MISSING
+    return Problem(kind, row["node"], f"{row['node']} at {text}; {forget}")

@@ -44,6 +44,8 @@ class Kind:
     """It is listed among the notes, although it fails the check."""
     awaits_checks: bool = False
     """It does not count for the verdict while first health checks are pending, as when servers are replaced."""
+    is_reminder: bool = False
+    """It is sent as a message once, although it does not fail the check."""
     quotes_configuration: bool = False
     """Its text may have a line of the configuration, and so a secret."""
 
@@ -114,6 +116,8 @@ HAPROXY = Kind("HAProxy", _CRITICAL, "haproxy-is-lost", advice.journal("haproxy"
     health=("HAProxy unreachable",), sync="not ready")
 NOT_SERVING = Kind("not serving", _CRITICAL, "a-service-does-not-serve", _EXPLAIN,
     health=("service {subject} is down", "{count} services are down"))
+OVERLOADED = replace(NOT_SERVING,
+    health=("service {subject} is probably overloaded", "{count} services are probably overloaded"))
 BACKEND_DOWN = Kind("backend down", _CRITICAL, "a-backend-is-down",
     health=("backend {subject} is down", "{count} backends are down"))
 NO_AUTH_SERVER = replace(NOT_SERVING,
@@ -155,6 +159,10 @@ REMOVED = Kind("removed", _WARNING, "a-site-was-removed", advice.rosterd("forget
     awaits_checks=True, health=("service {subject} removed", "{count} services removed"))
 MISSING = Kind("missing", _WARNING, "a-node-is-missing", _EXPLAIN, is_minor=True,
     health=("{subject} is missing", "{count} nodes are missing"))
+MISSING_BUT_SERVING = replace(MISSING,
+    health=("{subject} is missing, but still serves", "{count} nodes are missing, but still serve"))
+NO_GOSSIP = Kind("isolation guard", _WARNING, "the-guard-is-engaged", advice.MEMBERS,
+    health=("no gossip with {detail}",))
 
 # --- whether changes are applied --------------------------------------------------------------------------------
 NOT_READY = Kind("not ready", _CRITICAL, "rosterd-is-not-ready", _EVENTS,
@@ -179,7 +187,7 @@ NOT_APPLIED = Kind("not applied", _WARNING, "a-change-cannot-be-applied", advice
     quotes_configuration=True)
 # fmt: on
 AGENT = replace(AGENT_LONG_LOST, severity=_WARNING, sync="")
-GUARD = Kind("isolation guard", _WARNING, "the-guard-is-engaged", advice.MEMBERS)
+GUARD = replace(NO_GOSSIP, health=())
 GUARD_OVERRIDDEN = Kind("guard overridden", _WARNING, "the-guard-is-engaged", advice.MEMBERS)
 UDP_BLOCKED = Kind("UDP blocked", _WARNING, "udp-is-blocked")
 RULES_DIFFER = Kind("rules differ", _WARNING, "balancers-differ", advice.rosterd("balancers"))
@@ -201,6 +209,8 @@ EJECTED = Kind("ejected", _OK, "a-server-is-ejected", _EXPLAIN)
 SPILLED = Kind("spillover", _OK, "a-zone-spills-over", _EXPLAIN)
 KEPT = Kind("kept", _OK, "a-server-is-kept", _EXPLAIN)
 MANUAL_STATE = Kind("manual override", _OK, "a-servers-state-was-set-manually", _EXPLAIN)
+STILL_OUT = Kind("still out", _OK, "a-servers-state-was-set-manually", _EXPLAIN, is_reminder=True)
+NO_TAGS = Kind("no tags", _OK, "a-member-has-no-tags", _EXPLAIN)
 DISPLACED = Kind("displaced", _OK, "a-server-is-displaced", _EXPLAIN)
 BARRED = Kind("barred", _OK, "a-server-is-barred", _EXPLAIN)
 FULL = Kind("full", _OK, "a-service-is-full", _EXPLAIN)

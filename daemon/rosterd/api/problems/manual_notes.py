@@ -1,12 +1,13 @@
-"""Names the manual states of members that are away, which only a note holds."""
+"""Names the manual states of members that are away, and those that have outlasted a return."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from rosterd.api.problems import kinds
 from rosterd.api.problems.kinds import Problem
+from rosterd.api.server_names import is_renamed_at_each_start, joint_name, machine_in
 from rosterd_node import advice
 
 if TYPE_CHECKING:
@@ -14,14 +15,34 @@ if TYPE_CHECKING:
 
 
 def note_text(row: schema.ManualNote) -> str:
-    return f"{row['state']} was set manually, and applies again when it returns at {row['address']}"
+    """Say what becomes of the state of a member that has no server."""
+    fact, member = f"{row['state']} was set manually", machine_in(row["server"])
+    if row.get("alive"):
+        return f"{fact}, and applies again if the member gets that server back"
+    if is_renamed_at_each_start(member, row["node"]):
+        return f"{fact}, but ends when its agent restarts, since that takes a new name"
+    return f"{fact}, and applies again if it returns as {member} at {row['address']}"
 
 
-def note_remedy(row: schema.ManualNote) -> str:
-    return f"to end that, run `{advice.rosterd('ready', '--local', row['server'])}`"
+def how_to_end(server: str) -> str:
+    return f"to end that, run `{advice.rosterd('ready', '--local', machine_in(server))}`"
+
+
+def joint_notes(rows: Iterable[schema.ManualNote]) -> Iterator[schema.ManualNote]:
+    """Yield one note for the ports of a machine that have the same state in a service."""
+    groups: dict[tuple[str, str, str], list[schema.ManualNote]] = {}
+    for row in rows:
+        groups.setdefault((row["service"], machine_in(row["server"]), row["state"]), []).append(row)
+    for alike in groups.values():
+        yield {**alike[0], "server": joint_name([row["server"] for row in alike])}
 
 
 def of_manual_notes(status: schema.Facts) -> Iterator[Problem]:
-    for row in status.get("manual_notes", ()):
-        text = f"{row['service']}/{row['server']} is away: {note_text(row)}; {note_remedy(row)}"
-        yield Problem(kinds.MANUAL_STATE, row["service"], text, node=row["server"])
+    for row in joint_notes(status.get("manual_notes", ())):
+        server, absence = row["server"], "is not in HAProxy" if row.get("alive") else "is away"
+        text = f"{row['service']}/{server} {absence}: {note_text(row)}; {how_to_end(server)}"
+        yield Problem(kinds.MANUAL_STATE, row["service"], text, node=machine_in(server))
+    for out in status.get("still_out", ()):
+        node, services = out["node"], ", ".join(out["services"])
+        text = f"{node} returned at {out['returned_at']}, and still has its manual state in {services}"
+        yield Problem(kinds.STILL_OUT, node, f"{text}; {how_to_end(node)}")

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from rosterd.api import wording
 from rosterd.api.problems import kinds
+from rosterd.api.problems.gossip_words import RESTORE_TAGS
 from rosterd.api.problems.kinds import Kind, Problem
+from rosterd.api.server_names import joint_name, machine_in
 from rosterd.api.wording import Mood, counted, states_in
 from rosterd.escaping import first_few
 from rosterd.hold_reasons import REASONS
@@ -15,8 +17,10 @@ from rosterd.hold_reasons import REASONS
 if TYPE_CHECKING:
     from rosterd.api import schema
 
+_Excluded: TypeAlias = "schema.Displaced | schema.Barred | schema.Damped"
+
 MAX_ALIKE: Final = 3
-"""More servers of a service with the same problem are reported together."""
+"""More machines of a service with the same problem are reported together."""
 
 
 def of_servers(status: schema.Facts) -> Iterator[Problem]:
@@ -29,19 +33,45 @@ def of_servers(status: schema.Facts) -> Iterator[Problem]:
         name, groups = service["name"], _by_problem(service)
         for (kind, reason), rows in groups.items():
             detail = share_down if kind is kinds.DOWN else ""
-            if len(rows) > MAX_ALIKE:
+            machines = _by_machine(rows)
+            if len(machines) > MAX_ALIKE:
                 names = tuple(row["name"] for row in rows)
-                text = f"{least}{len(rows)} servers of {name}: {reason} ({first_few(names, MAX_ALIKE)})"
+                listed = first_few([_label(each) for each in machines], MAX_ALIKE)
+                text = f"{least}{len(rows)} servers of {name}: {reason} ({listed})"
                 yield Problem(kind, name, text, detail=detail, names=names)
-                continue
-            for row in rows:
-                member = wording.as_member(row)
-                node = row["name"] if member else name  # `rosterd explain` knows static servers only by their service
-                for_s = member.get("kept_for_s") if member and kind is kinds.KEPT else None
-                text = f"{name}/{row['name']}: {reason}"
-                yield Problem(kind, name, text, node=node, for_s=for_s, detail=detail, names=(row["name"],))
+            else:
+                yield from (_of_machine(kind, name, each, reason, detail) for each in machines)
         if all(kind is not kinds.DOWN for kind, _ in groups) and _has_unlisted_failures(service):
             yield Problem(kinds.DOWN, name, f"{name} has servers that are down", detail=share_down, is_listed=False)
+
+
+def _by_machine(rows: Iterable[wording.ServerRow]) -> list[list[wording.ServerRow]]:
+    """Group the servers of each member. A static server stays alone, whatever its name."""
+    groups: dict[tuple[str, bool], list[wording.ServerRow]] = {}
+    for row in rows:
+        is_static = wording.as_member(row) is None
+        groups.setdefault((row["name"] if is_static else machine_in(row["name"]), is_static), []).append(row)
+    return list(groups.values())
+
+
+def _label(rows: Sequence[wording.ServerRow]) -> str:
+    return joint_name([row["name"] for row in rows])
+
+
+def _of_machine(kind: Kind, service: str, rows: Sequence[wording.ServerRow], reason: str, detail: str) -> Problem:
+    member = wording.as_member(rows[0])
+    node = machine_in(member["name"]) if member else service  # `rosterd explain` knows static servers by their service
+    for_s = member.get("kept_for_s") if member and kind is kinds.KEPT else None
+    text, names = f"{service}/{_label(rows)}: {reason}", tuple(row["name"] for row in rows)
+    return Problem(kind, service, text, node=node, for_s=for_s, detail=detail, names=names)
+
+
+def _why_down(row: wording.ServerRow) -> str:
+    """Return the reason, without a port that the name has: the servers of a range then have the same reason."""
+    reason, port = wording.why_down(row), row["port"]
+    if reason.startswith("probably overloaded"):
+        return f"{reason}; {wording.LIMIT_CONNECTIONS}"
+    return reason.replace(f" on port {port}:", ":") if row["name"].endswith(f":{port}") else reason
 
 
 def _by_problem(service: schema.Service) -> dict[tuple[Kind, str], list[wording.ServerRow]]:
@@ -50,7 +80,7 @@ def _by_problem(service: schema.Service) -> dict[tuple[Kind, str], list[wording.
     has_failures = wording.failed_in(service) > 0
     for row in wording.servers_of(service):
         if has_failures and _is_down(row) and not wording.is_on_standby(row):
-            groups.setdefault((kinds.DOWN, wording.why_down(row)), []).append(row)
+            groups.setdefault((kinds.DOWN, _why_down(row)), []).append(row)
         if (member := wording.as_member(row)) and (kept := member["kept"]):
             groups.setdefault((kinds.KEPT, REASONS.get(kept, kept)), []).append(row)
         if member and member.get("manual_state"):
@@ -67,41 +97,46 @@ def _has_unlisted_failures(service: schema.Service) -> bool:
 
 
 def of_displaced(status: schema.Facts) -> Iterator[Problem]:
-    for row in status["displaced"]:
-        yield _excluded(kinds.DISPLACED, row, f"{row['by']} has the same address and port")
+    rows = ((row, row.get("reason") or f"{row['by']} has the same address and port") for row in status["displaced"])
+    yield from _excluded(kinds.DISPLACED, rows)
 
 
 def of_tags(status: schema.Facts) -> Iterator[Problem]:
     for error in status.get("declaration_errors", ()):
         first = error["members"][0]
-        text = f"{wording.and_more(first, len(error['members']))}: {error['reason']}"
+        text = f"{first_few(error['members'], 1)}: {error['reason']}"
         yield Problem(kinds.DECLARATION, error["service"], text, node=first, detail=text, names=tuple(error["members"]))
     for unused in status.get("unused_tags", ()):
         first = unused["members"][0]
-        text = f"{wording.and_more(first, unused['members_total'])}: {unused['reason']}"
+        text = f"{first_few(unused['members'], 1, unused['members_total'])}: {unused['reason']}"
         yield Problem(kinds.UNUSED_TAG, unused["tag"], text, node=first)
 
 
 def of_exclusions(status: schema.Facts) -> Iterator[Problem]:
     told = {(error["service"], name) for error in status.get("declaration_errors", ()) for name in error["members"]}
-    for barred in status.get("barred", ()):
-        if (barred["service"], barred["server"]) not in told:
-            yield _excluded(kinds.BARRED, barred, barred["reason"])
+    untold = (row for row in status.get("barred", ()) if (row["service"], machine_in(row["server"])) not in told)
+    yield from _excluded(kinds.BARRED, ((row, row["reason"]) for row in untold))
     for full in status.get("full", ()):
         text = f"{full['service']} reached max_servers = {full['max_servers']}; {full['left_out']} more are excluded"
         yield Problem(kinds.FULL, full["service"], text)
-    for damped in status.get("damped", ()):
-        yield _excluded(kinds.DAMPED, damped, "its member is flapping, so its changes are delayed", damped["for_s"])
+    flapping = "its member is flapping, so its changes are delayed"
+    yield from _excluded(kinds.DAMPED, ((row, flapping) for row in status.get("damped", ())))
 
 
-def _excluded(
-    kind: Kind, row: schema.Displaced | schema.Barred | schema.Damped, reason: str, for_s: float | None = None
-) -> Problem:
-    server = f"{row['service']}/{row['server']}"
-    return Problem(kind, server, f"{server}: {reason}", node=row["server"], for_s=for_s)
+def _excluded(kind: Kind, rows: Iterable[tuple[_Excluded, str]]) -> Iterator[Problem]:
+    """Yield a problem for each machine, service and reason. `rows` are pairs of a server and its reason."""
+    groups: dict[tuple[str, str, str], list[_Excluded]] = {}
+    for row, reason in rows:
+        groups.setdefault((row["service"], machine_in(row["server"]), reason), []).append(row)
+    for (service, machine, reason), alike in groups.items():
+        text = f"{service}/{joint_name([row['server'] for row in alike])}: {reason}"
+        for_s = cast("float | None", alike[0].get("for_s"))
+        yield Problem(kind, f"{service}/{machine}", text, node=machine, for_s=for_s)
 
 
 def of_members(status: schema.Facts) -> Iterator[Problem]:
+    for name in status.get("untagged", ()):
+        yield Problem(kinds.NO_TAGS, name, f"{name} has no tags, so no service matches it: {RESTORE_TAGS}")
     for invalid in status["quarantined"]:
         at = f" at {invalid['address']}" if invalid.get("address") else ""
         yield Problem(kinds.QUARANTINED, invalid["name"], f"{invalid['name']}{at}: {invalid['reason']}")

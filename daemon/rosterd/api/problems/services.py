@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Final
 
 from rosterd.api import wording
 from rosterd.api.problems import kinds
 from rosterd.api.problems.kinds import Problem
+from rosterd.api.problems.manual_notes import how_to_end
+from rosterd.api.server_names import by_machine, joint_name
 from rosterd.api.wording import counted, states_in
+from rosterd.escaping import first_few
 from rosterd_node import advice
 
 if TYPE_CHECKING:
     from rosterd.api import schema
+
+MAX_NAMED: Final = 3
 
 
 def of_services(status: schema.Facts) -> Iterator[Problem]:
@@ -26,7 +31,7 @@ def of_services(status: schema.Facts) -> Iterator[Problem]:
         fallback = _fallback(service)
         if fallback:
             yield fallback
-        yield from _outage(service, has_fallback=fallback is not None)
+        yield from _outage(service, status.get("untagged", ()), has_fallback=fallback is not None)
         yield from _number_up(service, is_in_deploy=service["name"] in in_deploy)
         yield from _shifted_traffic(service)
 
@@ -34,7 +39,9 @@ def of_services(status: schema.Facts) -> Iterator[Problem]:
 def _fallback(service: schema.Service) -> Problem | None:
     name, states, canary = service["name"], states_in(service), service.get("canary")
     if wording.has_only_static_up(service):
-        return Problem(kinds.ONLY_STATIC, name, f"{name}: no member is up; only static servers take requests")
+        text = f"{name}: no member is up; only static servers take requests"
+        manual = _manual_states(service)
+        return Problem(kinds.ONLY_STATIC, name, f"{text}; {manual}" if manual else text)
     if (main := wording.canary_of(service)) and states["down"] and not states["up"]:
         return Problem(kinds.CANARY_DOWN, name, f"{name}: no server is up; {main} takes its requests")
     if canary and wording.has_only_canary_up(service):
@@ -42,16 +49,22 @@ def _fallback(service: schema.Service) -> Problem | None:
     return None
 
 
-def _outage(service: schema.Service, *, has_fallback: bool) -> Iterator[Problem]:
+def _outage(service: schema.Service, untagged: Sequence[str], *, has_fallback: bool) -> Iterator[Problem]:
     name = service["name"]
     has_stand_in = has_fallback or wording.canary_of(service) or wording.is_switched(service)
     has_none_up = not (states_in(service)["up"] or service["leaving"] or has_stand_in)  # a leaving one may still serve
     if wording.is_removed(service):
         text = f"{name}: its containers were stopped, and clients get 503; {_how_to_forget(name)}"
         yield Problem(kinds.REMOVED, name, text, is_listed=has_none_up)
+    elif has_none_up and service.get("overloaded") and states_in(service)["down"] and wording.is_down(service):
+        text = f"{name} has no server up, and is probably overloaded: {wording.LIMIT_CONNECTIONS}"
+        yield Problem(kinds.OVERLOADED, name, text)
     elif has_none_up:
         kind = kinds.NOT_SERVING if wording.is_down(service) else kinds.NONE_CHECKED
-        yield Problem(kind, name, f"{name} {_why_none_is_up(service)}")
+        text = f"{name} {_why_none_is_up(service)}"
+        if untagged and not states_in(service).total():
+            text += f"; members without any tag: {first_few(untagged, MAX_NAMED)}"
+        yield Problem(kind, name, text)
     elif wording.is_down(service):
         yield Problem(kinds.NOT_SERVING, name, f"{name} has no server that takes new requests", is_listed=False)
 
@@ -60,7 +73,25 @@ def _why_none_is_up(service: schema.Service) -> str:
     name = service["name"]
     if service.get("forgotten_in_s") is not None:
         return f"has no members: `{advice.rosterd('explain', name)}` says what became of them; {_how_to_forget(name)}"
-    return "has no healthy server" if states_in(service).total() else "has no servers"
+    states, manual = states_in(service), _manual_states(service)
+    if not states.total():
+        return "has no servers"
+    if states["drain"] + states["maint"] == states.total():
+        return f"has no server in use: {manual or 'all are drained or in maintenance'}"
+    return f"has no healthy server in use: {manual}" if manual else "has no healthy server"
+
+
+def _manual_states(service: schema.Service) -> str:
+    """Name the manual states of a service's members, and the command that ends the first; empty if there is none."""
+    rows = [row for row in service["servers"] if row.get("manual_state")]
+    if not rows:
+        return ""
+    parts = []
+    for state in sorted({row["state"] for row in rows}):
+        machines = by_machine(row["name"] for row in rows if row["state"] == state)
+        names = [joint_name(servers) for servers in machines.values()]
+        parts.append(f"{state} was set manually for {first_few(names, MAX_NAMED)}")
+    return "; ".join([*parts, how_to_end(rows[0]["name"])])
 
 
 def _how_to_forget(name: str) -> str:
@@ -114,6 +145,8 @@ def of_responses(status: schema.Facts) -> Iterator[Problem]:
     for service in status["services"]:
         if degraded := service.get("degraded"):
             text = f"{service['name']}: more than {degraded['limit'] * 100:g}% of its requests get a 5xx response"
+            if service.get("overloaded"):
+                text += f", and it is probably overloaded: {wording.LIMIT_CONNECTIONS}"
             yield Problem(kinds.DEGRADED, service["name"], text, detail=f"{degraded['error_ratio']:.0%}")
 
 

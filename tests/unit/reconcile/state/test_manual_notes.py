@@ -38,20 +38,20 @@ ALIVE, LEFT = (table_of(record("web1", status=status, node="one")) for status in
 
 def away() -> ManualNotes:
     notes = ManualNotes()
-    notes.follow({WEB: MAINT}, SERVED, ALIVE)
+    notes.follow({WEB: MAINT}, SERVED, ALIVE, 0.0)
     assert notes.pending == {}
-    notes.follow({}, NOT_SERVED, LEFT)
+    notes.follow({}, NOT_SERVED, LEFT, 0.0)
     assert notes.pending == {WEB: MAINT}
     return notes
 
 
 def test_note_is_pending_until_haproxy_shows_the_state_again():
     notes = away()
-    notes.follow({}, SERVED, ALIVE)
+    notes.follow({}, SERVED, ALIVE, 0.0)
     assert (notes.pending, notes.away(SERVED)) == ({WEB: MAINT}, {})
-    notes.follow({WEB: MAINT}, SERVED, ALIVE)
+    notes.follow({WEB: MAINT}, SERVED, ALIVE, 0.0)
     assert notes.pending == {}
-    notes.follow({}, SERVED, ALIVE)
+    notes.follow({}, SERVED, ALIVE, 0.0)
     assert notes.all == {}
 
 
@@ -86,20 +86,20 @@ def test_ended_note_does_not_return_while_its_server_is_leaving():
     notes = away()
     assert not notes.end("one", ["other-service"])
     assert notes.end("one")
-    notes.follow({WEB: MAINT}, NOT_SERVED, LEFT)
+    notes.follow({WEB: MAINT}, NOT_SERVED, LEFT, 0.0)
     assert notes.all == {}
 
 
 def test_note_ends_with_its_service():
     notes = away()
-    notes.follow({}, {}, LEFT)
+    notes.follow({}, {}, LEFT, 0.0)
     assert notes.all == {}
 
 
 def test_oldest_notes_end_beyond_the_maximum():
     notes, keys = ManualNotes(), [("nodes", f"web{number}") for number in range(MAX_AWAY + 1)]
     notes.restore(dict.fromkeys(keys, ManualNote(MAINT, ADDRESS, "one")))
-    notes.follow({}, NOT_SERVED, table_of())
+    notes.follow({}, NOT_SERVED, table_of(), 0.0)
     assert list(notes.all) == keys[1:]
 
 
@@ -141,6 +141,37 @@ async def test_last_change_is_stored_when_the_daemon_stops(tmp_path):
     await asyncio.wait({running})
     StoredNotes(tmp_path, restored)
     assert restored.all == {WEB: ManualNote(DRAIN, ADDRESS, "one", is_pending=True)}
+
+
+async def test_time_of_the_return_outlasts_the_daemon(tmp_path):
+    notes, restored = ManualNotes(), ManualNotes()
+    running = asyncio.create_task(StoredNotes(tmp_path, notes).run())
+    await asyncio.sleep(0)
+    for time_of_day, (lines, table) in enumerate([(SERVED, ALIVE), (NOT_SERVED, LEFT), (SERVED, ALIVE)]):
+        notes.follow({WEB: MAINT}, lines, table, time_of_day)
+    running.cancel()
+    await asyncio.wait({running})
+    StoredNotes(tmp_path, restored)
+    restored.follow({}, NOT_SERVED, table_of(), 8.0)
+    restored.follow({WEB: MAINT}, SERVED, ALIVE, 9.0)
+    assert restored.returned(SERVED)[WEB].returned_at == 2
+
+
+@pytest.mark.parametrize(
+    ("meanwhile", "state", "has_returned"),
+    [
+        ([record("web1", status="failed")], MAINT, True),
+        ([record("web1", status="failed")], DRAIN, False),
+        ([], MAINT, False),
+    ],
+    ids=["failed", "set anew", "balancer restarted"],
+)
+def test_state_outlasts_a_return_only_if_its_member_was_gone(meanwhile, state, has_returned):
+    notes = ManualNotes()
+    notes.follow({WEB: MAINT}, SERVED, ALIVE, 0.0)
+    notes.follow({}, NOT_SERVED, table_of(*meanwhile), 1.0)
+    notes.follow({WEB: state}, SERVED, ALIVE, 2.0)
+    assert bool(notes.returned(SERVED)) is has_returned
 
 
 def test_damaged_file_is_logged(tmp_path):
