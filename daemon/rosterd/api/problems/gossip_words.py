@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from rosterd.api import schema
 
 RESTORE_TAGS: Final = (
-    "Serf erases the tags in a `tags_file` at SIGHUP, as from `systemctl reload`; "
+    "Serf erases the tags in a `tags_file` at SIGHUP, which a reload of its agent sends; "
     "set them again on that machine, with `serf tags -set` or `rosterd-node join`"
 )
 
