@@ -6,10 +6,10 @@ results are plain text; the caller escapes them.
 
 from __future__ import annotations
 
-import time
 from collections import Counter
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from enum import Enum
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
@@ -70,7 +70,7 @@ def counted(number: int, noun: str) -> str:
 
 
 def timestamp(unix_time: float) -> str:
-    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(unix_time))
+    return datetime.fromtimestamp(unix_time, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def _figure(number: int | None) -> str:

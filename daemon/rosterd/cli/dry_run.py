@@ -288,8 +288,8 @@ def _refuse_harm(revision: ConfigRevision, table: Table, status: schema.Status) 
 
 def _applied_service(row: schema.Service) -> ServiceSettings | None:
     """Return as much of a service as decides about its members' servers; None if it has only static ones."""
-    routing = row.get("routing")
-    if not routing or "port" not in routing or not routing["match"]:
+    routing: Mapping[str, Any] = row.get("routing") or {}  # an older daemon lacks some keys
+    if "port" not in routing or not routing["match"]:
         return None
     keys: dict[str, Any] = {"name": row["name"], "match": routing["match"], "port": routing["port"]}
     if row.get("source") != "declared":
@@ -334,7 +334,7 @@ def _with_rollbacks(revision: ConfigRevision, status: schema.Status) -> ConfigRe
 def _with_connect_checks(revision: ConfigRevision, status: schema.Status) -> ConfigRevision:
     """Return the revision with the checks that the daemon has replaced because they got 401."""
     proxy = revision.settings.proxy
-    if not status or proxy.check_after_401 != "connect":
+    if status is _NO_STATUS or proxy.check_after_401 != "connect":
         return revision
     file = unauthorized_checks.stored_in(proxy.state_dir)
     try:
@@ -519,7 +519,7 @@ def _manual_states(lines: ServersByBackend) -> Mapping[ServerKey, AdminState]:
 
 def _decided(revision: ConfigRevision, table: Table, view: PolicyInput, status: schema.Status) -> tuple[Backend, ...]:
     services, own, tracked = revision.table, revision.template_servers, revision.tracked_services
-    if status and revision.template.uses_nodes:
+    if status is not _NO_STATUS and revision.template.uses_nodes:
         view = replace(view, served=with_nodes(view.served, nodes_in(_installed_text(revision))))
     view = replace(view, template_servers=own, tracked_services=tracked, refused=services.barred)
     decision = decide(table, services.services, view, revision.settings.policy, _NOW)
