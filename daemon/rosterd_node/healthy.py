@@ -11,10 +11,10 @@ from __future__ import annotations
 import errno
 import socket
 import sys
-from http.client import HTTPConnection, HTTPException
 from urllib.parse import urlsplit
 
 ANSWER_S = 2.0
+MAX_LINE = 1024
 
 
 def problem_with(url: str) -> str:
@@ -26,7 +26,7 @@ def problem_with(url: str) -> str:
             is_healthy = _is_listened_on(parts.hostname or "", parts.port or 0)
             return "" if is_healthy else f"{url}: no program listens"
         status = _status(parts.hostname or "", parts.port or 80, parts.path or "/")
-    except (OSError, HTTPException) as error:
+    except OSError as error:
         return f"{url}: {error}"
     return "" if status == 200 else f"{url}: status {status}"
 
@@ -43,13 +43,19 @@ def _is_listened_on(host: str, port: int) -> bool:
 
 
 def _status(host: str, port: int, path: str) -> int:
-    connection = HTTPConnection(host, port, timeout=ANSWER_S)
-    try:
-        # HAProxy's check sends HEAD too, and it changes no session.
-        connection.request("HEAD" if path == "/" else "GET", path)
-        return connection.getresponse().status
-    finally:
-        connection.close()
+    """Send a request, and return its status. `http.client` is slow to import, and the check runs every 5 s."""
+    method = "HEAD" if path == "/" else "GET"  # HAProxy's check sends HEAD too, and it changes no session
+    name = f"[{host}]" if ":" in host else host
+    authority = name if port == 80 else f"{name}:{port}"
+    with socket.create_connection((host, port), ANSWER_S) as connection, connection.makefile("rb") as response:
+        connection.sendall(f"{method} {path} HTTP/1.1\r\nHost: {authority}\r\n\r\n".encode())
+        line = response.readline(MAX_LINE)
+        match line.split():
+            case [version, status, *_] if version.startswith(b"HTTP/") and status.isdigit():
+                while response.readline(MAX_LINE).strip():
+                    pass  # a server would log an error if it could not send its headers
+                return int(status)
+    raise ConnectionError(f"the response is not HTTP: {line!r}" if line else "closed without a response")
 
 
 if __name__ == "__main__":
