@@ -225,6 +225,7 @@ async def test_killed_programs_are_restarted_without_zombies_or_failed_requests(
     async with traffic(started):
         for program in ("rosterd", "serf", "rsyslog", "admin-port"):
             before = await pid_of(started, ha, program)
+            assert before, f"{program} does not run"
             await started.run_in(ha, "sh", "-c", f"kill -9 {before}")
 
             async def is_back(program: str = program, before: int = before) -> bool:
@@ -241,7 +242,7 @@ async def pid_of(cluster: ContainerCluster, container: Container, program: str) 
     configuration = "/opt/rosterd/haproxy/node/supervisord.conf"
     try:
         return int(await cluster.run_in(container, "supervisorctl", "-c", configuration, "pid", program))
-    except ValueError:
+    except (EngineError, ValueError):  # supervisorctl fails between the end of a program and its restart
         return 0
 
 

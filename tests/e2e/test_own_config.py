@@ -23,6 +23,14 @@ docker compose exec balancer supervisorctl status
 """
 
 
+def until_programs_run(site):
+    def are_running():
+        status = site.attempt(f"docker exec {BALANCER} supervisorctl status")
+        return status.returncode == 0 and "STARTING" not in status.stdout
+
+    until(are_running, "all programs", every_s=0.5)
+
+
 def assert_signals_reload(lab, site):
     """Each signal reloads HAProxy once, and restarts no program."""
 
@@ -67,9 +75,7 @@ def test_quick_start_serves_follows_edits_and_finds_its_nodes_after_restarts(lab
     node = site.run_in_clone(documented_with("README.md", "examples/own-config")).strip()
     assert node in site.run("docker ps --quiet").split()
     site.until_served()
-    until(
-        lambda: "STARTING" not in site.run(f"docker exec {BALANCER} supervisorctl status"), "all programs", every_s=0.5
-    )
+    until_programs_run(site)
     assert site.run(LOOK_INSIDE).count("role=web") == 3
 
     for change, nodes in (("-set state=drain", 2), ("-delete state", 3)):
@@ -126,7 +132,9 @@ def test_agent_on_another_machine_keeps_its_udp_gossip_with_a_new_container(lab)
     site.until_served(1)
     site.run("docker compose up -d --force-recreate balancer")
     site.until_served(1)
-    until(lambda: "Ack from 'far'" in site.run(f"docker exec {BALANCER} serf query ping"), "a response over UDP")
+    # HAProxy serves its stored servers before the new agent listens.
+    ping = f"docker exec {BALANCER} serf query ping"
+    until(lambda: "Ack from 'far'" in site.attempt(ping).stdout, "a response over UDP", every_s=0.5)
 
 
 @pytest.mark.release
@@ -143,6 +151,7 @@ def test_own_image_logs_json_and_starts_haproxy_once(lab, tmp_path):
     site.until_served()
     supervised = site.run(f"docker exec {BALANCER} cat /var/log/rosterd/supervisord.log")
     assert supervised.count("spawned: 'haproxy'") == 1
+    until_programs_run(site)
     site.run(LOOK_INSIDE)
     assert_signals_reload(lab, site)
     site.run("docker compose exec balancer rosterd keys rotate")
