@@ -61,6 +61,12 @@ MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 """Docker's names of processors, and those in the names of wheels."""
 NEEDLESS = ("var/cache/apt/archives", "var/lib/apt/lists", "usr/share/doc", "usr/share/man", "usr/share/locale")
 """Files that a slim image does not contain."""
+APT_SETTINGS = """\
+Acquire::Languages "none";
+Dir::Cache::srcpkgcache "";
+DPkg::Options:: "--force-unsafe-io";
+"""
+"""As in Debian's own image, an installation fetches no translations, writes no second cache, and flushes no file."""
 
 PULL_S = 120.0
 BOOTSTRAP_S = 600.0
@@ -177,6 +183,7 @@ def _make_base(engine: Engine, machine: str, say: Callable[[str], None]) -> None
         if updates := apt_sources.security_archive(_web_sources(apt_sources.FILES)):
             with (root / "etc" / "apt" / "sources.list").open("a", encoding="utf-8") as sources:
                 sources.write(f"deb {updates} {SUITE}-security main\n")
+        (root / "etc" / "apt" / "apt.conf.d" / "quick-builds").write_text(APT_SETTINGS, encoding="utf-8")
         for needless in NEEDLESS:
             shutil.rmtree(root / needless, ignore_errors=True)
         archive = Path(folder) / "root.tar"
