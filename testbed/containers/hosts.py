@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import shlex
+import shutil
 import signal
 import subprocess
 from collections.abc import Mapping, Sequence
@@ -51,6 +52,14 @@ _ENGINE = """
 dockerd {store} --data-root {folder}/data -H unix:///var/run/docker.sock -H unix://{folder}/socket \
     </dev/null >>{folder}/log 2>&1 &
 """
+# containerd 1.6 wakes up after 50 times the length of its garbage collection, which in memory is every few ms. Without
+# that rule, it does so once a second. The engine writes the file at each start, and names it after `--config`.
+_CALM_CONTAINERD = r"""#!/bin/sh
+if [ "$1" = --config ] && ! grep -q '^version = [2-9]' "$2"; then
+    printf '\n[plugins.scheduler]\npause_threshold = 0.0\n' >>"$2"
+fi
+exec {program} "$@"
+"""
 _COPY = r"""
 cd "$1"
 cp --archive bin data etc home rosterctl "$2"
@@ -75,6 +84,9 @@ class Host:
         for name in ("bin", "data", "etc", "home", "rosterctl"):
             (folder / name).mkdir(parents=True)
         (folder / "resolv.conf").write_text(f"nameserver {network.address}\n")  # which refuses at once
+        containerd = folder / "bin" / "containerd"
+        containerd.write_text(_CALM_CONTAINERD.format(program=shutil.which("containerd", path=self._path)))
+        containerd.chmod(0o755)
 
     @property
     def url(self) -> str:

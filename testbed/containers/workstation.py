@@ -13,6 +13,9 @@ ROSTERCTL = f"{sys.executable} -m rosterd_ctl"
 
 
 class Workstation:
+    ssh_options = ""
+    """Further lines of ssh's configuration, for all hosts."""
+
     def __init__(self, lab: Lab, images: dict[str, str], name: str = "laptop", **options: bool) -> None:
         self._lab = lab
         self.host = lab.add(name, images, **options)
@@ -21,6 +24,7 @@ class Workstation:
         run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(self._tools / "key"))
         (self._tools / "config").write_text(
             f"IdentityFile {self._tools}/key\nUserKnownHostsFile {self._tools}/known\nStrictHostKeyChecking no\n"
+            + self.ssh_options
         )
         # ssh finds its configuration by the user, and not by HOME.
         self.host.install("ssh", f"{shutil.which('ssh')} -F {self._tools}/config")

@@ -36,6 +36,14 @@ ENGINE_STOP_S = 300.0
 
 WITHOUT_LAB = "the files without a lab"
 
+THRIFTY_GO = {"GOGC": "400", "GOMAXPROCS": "1"}
+"""Docker's programs start thousands of times. With fewer collections and threads, a start takes a third less CPU."""
+
+
+def pytest_configure() -> None:
+    """Set variables for the engines and their clients. No container inherits them."""
+    os.environ.update(THRIFTY_GO)
+
 
 @cache
 def batch_of(file: Path) -> str:

@@ -33,6 +33,9 @@ def base_images() -> dict[str, str]:
 
 
 class Laptop(Workstation):
+    # The default key exchange takes a third of a CPU second for each login.
+    ssh_options = "KexAlgorithms curve25519-sha256\nCiphers aes128-gcm@openssh.com\n"
+
     def check_out(self, project: str, folder: str, version: str = "1") -> Checkout:
         checkout = Checkout(self, shutil.copytree(PROJECTS / project, self.home / folder))
         checkout.write("VERSION", version)
