@@ -20,9 +20,15 @@ class GuardMemory:
         self.forgotten = frozenset[ServerKey]()
         self.written_off = frozenset(written_off)
         self._answering: Mapping[ServerKey, bool] = {}
+        self._is_cut_off = False
 
     def see_checks(self, answering: Mapping[ServerKey, bool], now: float) -> None:
-        """Note since when each server is down. Unknown health is a break, as after a restart of HAProxy."""
+        """Note since when each server is down. Unknown health is a break, as after a restart of HAProxy.
+
+        So is a time in which this balancer was cut off: when that ends, the servers come up one after the other.
+        """
+        if self._is_cut_off:
+            answering = {}
         changed = changed_keys(self._answering, answering)
         began = {key: now for key in changed if answering.get(key) is False}
         ended = [key for key in changed if key in self.down_since]
@@ -37,6 +43,7 @@ class GuardMemory:
 
     def follow(self, before: Decision, decision: Decision, table: Table) -> None:
         """Take a decision that has replaced the one `before`."""
+        self._is_cut_off = bool(decision.guard) and not decision.trusts_checks
         if decision.guard and any(not hold.is_spare and _is_away(hold.name, table) for hold in decision.held):
             machines = self.written_off.union(self._given_up(before, decision))
             if machines:  # one that has a port left counts by that

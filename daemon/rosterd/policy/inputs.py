@@ -158,7 +158,7 @@ class PolicyInput:
     - `answered`: each (service, server) that has ever passed its check; None if that is unknown.
 
     `history` and `answered` follow from earlier decisions, so a change of these alone requires no new decision.
-    Nor does one of `down_since`, which follows from `answering`.
+    One of `down_since` does only under the guard.
     """
 
     served: ServersByBackend

@@ -103,6 +103,8 @@ async def test_nothing_goes_until_an_alive_member_serves(fleet):
     assert servers(fleet) == SURVIVORS | ENDED
     del fleet.cluster.failures["web-1"]
     await fleet.pass_time(SOON_S)
+    assert servers(fleet) == SURVIVORS | ENDED, "after a partition, the others need a moment too"
+    await fleet.pass_time(HOLD)
     assert servers(fleet) == SURVIVORS | {"web-3"}
 
 
@@ -116,7 +118,7 @@ async def test_nothing_goes_until_the_agent_is_well(fleet, agent):
     await fleet.pass_time(2 * LONGEST)
     assert servers(fleet) == SURVIVORS | ENDED
     balancer.has_agent = True
-    await gossip(fleet)
+    await gossip(fleet, HOLD + SOON_S)
     assert servers(fleet) == SURVIVORS
 
 

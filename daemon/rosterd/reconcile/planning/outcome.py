@@ -65,7 +65,7 @@ class Outcome:
         """True if no health-check result that can affect the decision has changed."""
         decision = self.decision
         if view.damped_until or decision.loose_holds or decision.guard:
-            return view.answering == self.view.answering
+            return (view.answering, view.down_since) == (self.view.answering, self.view.down_since)
         changed = changed_keys(self.view.answering, view.answering) if decision.held else ()
         return not any(name in decision.holds.get(service, ()) for service, name in changed)
 
