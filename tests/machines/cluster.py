@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import socket
 import sys
 import tempfile
 import time
@@ -17,7 +18,8 @@ from testbed.island import SharedNetwork
 from testbed.load import load_in_a_thread
 from tests.machines.host import FOLDER
 from tests.machines.machine import Machine
-from tools.fresh.roots import Roots, run
+from tests.machines.prepared import root_of
+from tools.fresh.roots import run
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -25,16 +27,13 @@ if TYPE_CHECKING:
 
     from tools.fresh.options import Distro
 
-PACKAGES = ("systemd", "systemd-sysv", "dbus", "iproute2", "python3", "curl")
-"""The packages of a machine before a test, besides Debian's base: a network, and Python for its web server."""
-
 WEB_PORT = 3000
 WEB = f"""
 import asyncio
 from pathlib import Path
 
 body = Path("/srv/index.html").read_bytes()
-head = b"HTTP/1.1 200 OK\\r\\nContent-Length: %d\\r\\n\\r\\n" % len(body)
+head = b"HTTP/1.1 200 OK\\r\\nX-Demo: %s\\r\\nContent-Length: %d\\r\\n\\r\\n" % (body, len(body))
 
 class Web(asyncio.Protocol):
     def connection_made(self, transport):
@@ -67,15 +66,6 @@ RATE = float(os.environ.get("RATE") or 200)
 MAX_LOAD_S = 300.0
 
 
-def root_of(distro: Distro) -> Path:
-    """Return the shared root file system for machines of a release; make it if it is missing or old."""
-    archive, root = Roots(FOLDER, PACKAGES).make(distro), FOLDER / distro.suite
-    if not root.exists() or root.stat().st_ctime < archive.stat().st_mtime:
-        shutil.rmtree(root, ignore_errors=True)
-        Roots(FOLDER).unpack(archive, root)
-    return root
-
-
 def newer(package: Path, version: str, directory: Path) -> Path:
     """Return the same package with a later version."""
     folder = directory / package.name.partition("_")[0]
@@ -84,7 +74,7 @@ def newer(package: Path, version: str, directory: Path) -> Path:
     for name in ("DEBIAN/control", "usr/lib/rosterd/rosterd/__init__.py"):
         if (file := folder / name).exists():
             file.write_text(file.read_text(encoding="utf-8").replace(old, version), encoding="utf-8")
-    run(["dpkg-deb", "--root-owner-group", "-Zgzip", "--build", str(folder), str(directory)], REPACK_S)
+    run(["dpkg-deb", "--root-owner-group", "-Znone", "--build", str(folder), str(directory)], REPACK_S)
     return next(directory.glob(f"{folder.name}_{version}_*.deb"))
 
 
@@ -97,10 +87,15 @@ class Visited(Protocol):
 
 
 class Cluster:
-    """The machines of one test, by name; leaving the context removes all of them."""
+    """The machines of one test, by name; leaving the context removes all of them.
 
-    def __init__(self, distro: Distro, packages: list[Path]) -> None:
+    With a gateway, machines have a default route, so a join does not tie their agents to an address.
+    """
+
+    def __init__(self, distro: Distro, packages: list[Path], *, has_gateway: bool = False) -> None:
         self.packages = packages
+        self.distro = distro
+        self._has_gateway = has_gateway
         self.network = SharedNetwork()
         self._root = root_of(distro)
         self._stack = ExitStack()
@@ -114,23 +109,46 @@ class Cluster:
     ) -> None:
         self._stack.close()
 
-    def machine(self, name: str) -> Machine:
-        """Boot one more bare machine."""
-        top = Path(tempfile.mkdtemp(prefix=f"{name}-", dir=FOLDER))
-        return self._stack.enter_context(Machine(name, self._root, top, self.network))
+    def machine(self, name: str, *layers: Path) -> Machine:
+        """Boot one more machine; without layers, a bare one."""
+        machine = Machine(name, (*layers, self._root), self._folder(name), self.network, has_gateway=self._has_gateway)
+        return self._stack.enter_context(machine)
+
+    def _folder(self, name: str) -> Path:
+        return Path(self._stack.enter_context(tempfile.TemporaryDirectory(prefix=f"{name}-", dir=FOLDER)))
+
+    def clone(self, original: Machine) -> Machine:
+        """Boot a copy of a machine's disk at another address."""
+        layer = self._folder("disk") / "layer"
+        original.copy_disk(layer)
+        return self.machine(original.name, layer, *original.layers[:-1])
+
+    def balancer(self, name: str) -> Machine:
+        """Boot a machine with both packages."""
+        return self._installed(name, "balancer", self.packages)
+
+    def _installed(self, name: str, kind: str, packages: list[Path]) -> Machine:
+        """Boot a machine with these packages. The first of a kind installs them, and the others get its disk."""
+        layer = packages[0].parent / self.distro.suite / kind
+        if layer.exists():
+            return self.machine(name, layer)
+        machine = self.machine(name)
+        with stopwatch(f"packages of a {kind}"):
+            self.install(machine, *packages)
+        machine.copy_disk(layer)
+        return machine
 
     def install(self, machine: Machine, *packages: Path) -> str:
         """Install packages as a user does; return apt's output."""
         for package in packages:
             shutil.copy(package, machine.root / "srv")
-        machine.apt("update")
         files = " ".join(f"/srv/{one.name}" for one in packages)
         return machine.apt(f"install --no-install-recommends --allow-downgrades {files}")
 
     def web_node(self, name: str) -> Machine:
-        """Boot a machine with a web server, and install the package for nodes."""
-        machine = self.web_server(name)
-        self.install_node(machine)
+        """Boot a machine with a web server, and the package for nodes."""
+        machine = self._installed(name, "node", self.packages[:1])
+        _start_web_server(machine)
         return machine
 
     def install_node(self, machine: Machine) -> None:
@@ -140,23 +158,47 @@ class Cluster:
     def web_server(self, name: str) -> Machine:
         """Boot a machine whose web server answers with its name."""
         machine = self.machine(name)
-        (machine.root / "srv/index.html").write_text(name, encoding="utf-8")
-        (machine.root / "usr/local/lib/web.py").write_text(WEB, encoding="utf-8")
-        (machine.root / "etc/systemd/system/web.service").write_text(WEB_UNIT, encoding="utf-8")
-        machine.succeed("systemctl enable --now web")
+        _start_web_server(machine)
         return machine
+
+
+def _start_web_server(machine: Machine) -> None:
+    (machine.root / "srv/index.html").write_text(machine.name, encoding="utf-8")
+    (machine.root / "usr/local/lib/web.py").write_text(WEB, encoding="utf-8")
+    (machine.root / "etc/systemd/system/web.service").write_text(WEB_UNIT, encoding="utf-8")
+    machine.succeed("systemctl enable --now web")
+    until(lambda: machine.run(f"curl -s localhost:{WEB_PORT}").code == 0, "web server")
 
 
 def answers(balancer: Machine) -> set[str]:
     """Return the names of the web nodes that answer eight requests to a balancer."""
-    return set(
-        balancer.run(f"for i in $(seq 8); do curl -s -m 5 http://{balancer.address}/; echo; done").output.split()
-    )
+    return set(balancer.run(f"curl -s -m 5 -w '\\n' 'http://{balancer.address}/?[1-8]'").output.split())
+
+
+def answered(load: Load, since: float, until_s: float = float("inf")) -> set[str | None]:
+    """Return the names of the web servers that have answered the requests of a span."""
+    return {sample.mark for sample in load.samples if since <= sample.sent and sample.done <= until_s}
+
+
+def tell_haproxy(balancer: Machine, command: str) -> str:
+    """Send a command to HAProxy's runtime socket, and return the response."""
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(UNTIL_S)
+        connection.connect(str(balancer.root / "run/rosterd/haproxy.sock"))
+        connection.sendall(f"{command}\n".encode())
+        with connection.makefile() as response:
+            return response.read().strip()
+
+
+def servers_at(balancer: Machine, web: Machine) -> set[str]:
+    """Return the names of HAProxy's servers at a machine's address."""
+    rows = (line.split() for line in tell_haproxy(balancer, "show servers state").splitlines()[2:])
+    return {name for _, _, _, name, address, *_ in rows if address == web.address}
 
 
 def until(condition: Callable[[], bool], what: str, within_s: float = UNTIL_S) -> None:
     """Wait until the condition holds."""
-    polling.until(condition, what, within_s, every_s=0.1)
+    polling.until(condition, what, within_s, every_s=0.3)
 
 
 @contextmanager

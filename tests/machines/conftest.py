@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-import os
-import sys
-import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
-from tests.machines.cluster import Cluster, answers, until
+from tests.machines.cluster import Cluster, answers, stopwatch, until
 from tests.machines.host import obstacle
 from tests.machines.machine import Machine
-from tools.fresh.machine import TREE
-from tools.fresh.options import DISTROS, Distro, Options
-
-CHOSEN = Options.read(os.environ).distros if os.environ.get("DISTROS") else DISTROS[1:2]
+from tests.machines.prepared import CHOSEN, present_packages
+from tools.fresh.options import Distro
 
 
 @dataclass(frozen=True)
@@ -30,6 +26,13 @@ class Served:
     line: str
     """The command for web nodes in the output of `rosterd init`."""
 
+    def token(self) -> str:
+        return self.balancer.succeed("rosterd-node token").strip()
+
+    def join_line(self, options: str = "") -> str:
+        """Return that command with a new token, and with further options."""
+        return f"{self.line.partition('<<<')[0]} {options} <<< {self.token()}"
+
     def until_all_answer(self) -> None:
         """Wait until both web nodes answer through the balancer."""
         until(lambda: answers(self.balancer) == {web.name for web in self.webs}, "answer of both web nodes")
@@ -37,40 +40,57 @@ class Served:
 
 @pytest.fixture(scope="session")
 def packages() -> list[Path]:
-    """The packages that `make deb` has built."""
+    """The packages of this tree."""
     if reason := obstacle():
         pytest.skip(reason)
-    found = sorted((TREE / "dist").glob("rosterd*.deb"))
-    assert len(found) == 2, "dist/ has to have the packages of one version: run `make clean deb`"
-    return found
+    return present_packages()
 
 
-@pytest.fixture(scope="module", params=CHOSEN, ids=lambda distro: distro.suite)
-def cluster(request: pytest.FixtureRequest, packages: list[Path]) -> Iterator[Cluster]:
-    """A network for machines of one release."""
-    distro: Distro = request.param
+@pytest.fixture(scope="session", params=CHOSEN, ids=lambda distro: distro.suite)
+def distro(request: pytest.FixtureRequest) -> Distro:
+    chosen: Distro = request.param
+    return chosen
+
+
+@pytest.fixture(scope="module")
+def cluster(distro: Distro, packages: list[Path]) -> Iterator[Cluster]:
+    """A network for the machines of one file."""
     with Cluster(distro, packages) as made:
         yield made
 
 
-@pytest.fixture(scope="module")
-def served(cluster: Cluster) -> Served:
-    """A cluster, made from bare machines by the commands of docs/setups/debian.md."""
+@pytest.fixture(scope="session")
+def served(distro: Distro, packages: list[Path]) -> Iterator[Served]:
+    """The cluster that the files share, so each test restores it. web1 has its exact name, and web2 a suffix."""
+    with Cluster(distro, packages, has_gateway=True) as made:
+        yield serve(made, "--exact-name")
+
+
+def serve(cluster: Cluster, options_of_web1: str = "") -> Served:
+    """Make a cluster by the commands of docs/setups/debian.md."""
     webs = (cluster.web_node("web1"), cluster.web_node("web2"))
-    balancer = cluster.machine("lb1")
-    begin = time.monotonic()
-    cluster.install(balancer, *cluster.packages)
-    installed = time.monotonic()
-    line = balancer.succeed("rosterd init").strip().splitlines()[-1].strip()
-    ready = time.monotonic()
-    webs[0].succeed(line)
-    until(lambda: answers(balancer) == {"web1"}, "first answer")
-    first = time.monotonic()
-    webs[1].succeed(line)
-    sys.stdout.write(
-        f"machines: packages {installed - begin:.1f} s, init {ready - installed:.1f} s, join and first answer "
-        f"{first - ready:.1f} s\n"
-    )
+    balancer = cluster.balancer("lb1")
+    with stopwatch("init"):
+        line = balancer.succeed("rosterd init").strip().splitlines()[-1].strip()
     made = Served(cluster, balancer, webs, line)
+    with stopwatch("two joins"), ThreadPoolExecutor() as threads:
+        list(threads.map(Machine.succeed, webs, (f"{line} {options_of_web1}", line)))
     made.until_all_answer()
     return made
+
+
+@pytest.fixture
+def spare(served: Served) -> Iterator[Machine]:
+    """A machine with the packages of a balancer, for one test."""
+    machine = served.cluster.balancer("lb2")
+    yield machine
+    machine.shut_down()
+
+
+@pytest.fixture
+def web3(served: Served) -> Iterator[Machine]:
+    """A web node that has not joined, for one test."""
+    machine = served.cluster.web_node("web3")
+    yield machine
+    machine.shut_down()
+    served.until_all_answer()

@@ -18,7 +18,7 @@ TRIAL = """
 cd "$0"
 mkdir lower changes work root "$1"
 rmdir "$1"
-mount -t overlay overlay -o lowerdir=lower,upperdir=changes,workdir=work root
+mount -t overlay overlay -o volatile,lowerdir=lower,upperdir=changes,workdir=work root
 mount -t cgroup2 cgroup2 lower
 """
 TRIAL_S = 30.0

@@ -20,6 +20,7 @@ from tests.machines.host import ENDS_WITH_TESTS, NAMESPACES, control_groups
 from tools.fresh.machine import apt_settings
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from types import TracebackType
 
     from testbed.island import SharedNetwork
@@ -32,7 +33,9 @@ NOT_HERE = ("console-getty.service", "systemd-modules-load.service", "systemd-ne
 """Units that need a console, a kernel or a network daemon, which the machine does not have."""
 
 INIT = """
-mount -t overlay overlay -o lowerdir={lower},upperdir={top}/changes,workdir={top}/work {top}/root
+# With `volatile`, no fsync waits for the disk. It leaves a mark that would refuse the next mount.
+rm -rf {top}/work/work
+mount -t overlay overlay -o volatile,lowerdir={lower},upperdir={top}/changes,workdir={top}/work {top}/root
 cd {top}/root
 mount -t proc proc proc
 mount -t sysfs sysfs sys
@@ -57,12 +60,18 @@ class Done:
 
 
 class Machine:
-    """One machine. Entering the context boots it, and leaving the context removes it."""
+    """One machine. Entering the context boots it, and leaving the context removes it.
 
-    def __init__(self, name: str, lower: Path, top: Path, network: SharedNetwork) -> None:
+    `layers` are the folders below its own changes, the topmost first. A new `address` applies at the next boot.
+    """
+
+    def __init__(
+        self, name: str, layers: Sequence[Path], top: Path, network: SharedNetwork, *, has_gateway: bool
+    ) -> None:
         self.name = name
         self.address = network.new_address()
-        self._lower = lower
+        self.layers = layers
+        self._has_gateway = has_gateway
         self._top = top
         self._network = network
         self._process: subprocess.Popen[bytes] | None = None
@@ -71,7 +80,7 @@ class Machine:
     @property
     def _group(self) -> Path:
         """The control group of all processes of the machine."""
-        return control_groups() / f"rosterd-{self.name}-{os.getpid()}"
+        return control_groups() / f"rosterd-{self._top.name}"
 
     @property
     def root(self) -> Path:
@@ -85,7 +94,7 @@ class Machine:
         for unit in NOT_HERE:
             (etc / "systemd/system" / unit).symlink_to("/dev/null")
         shutil.copyfile("/etc/resolv.conf", etc / "resolv.conf")
-        (etc / "apt/apt.conf.d/99machine").write_text(apt_settings(), encoding="utf-8")
+        (etc / "apt/apt.conf.d/99present").write_text(apt_settings(), encoding="utf-8")
         (etc / "hostname").write_text(f"{self.name}\n", encoding="utf-8")
         (etc / "hosts").write_text(f"127.0.0.1 localhost\n127.0.1.1 {self.name}\n", encoding="utf-8")
         self.boot()
@@ -101,7 +110,7 @@ class Machine:
         """Start the machine, and wait until systemd has completed the boot."""
         # systemd takes the control group in which it starts for the root of the machine's groups.
         self._group.mkdir()
-        script = INIT.format(lower=self._lower, top=self._top, name=self.name)
+        script = INIT.format(lower=":".join(map(str, self.layers)), top=self._top, name=self.name)
         log = (self._top / "console.log").open("ab")
         self._process = subprocess.Popen(
             [
@@ -120,9 +129,23 @@ class Machine:
             time.sleep(0.01)
         self._pid = int(found[0])
         self._network.connect_process(self._pid, self.address)
+        if self._has_gateway:  # the test's own bridge, which leads nowhere else
+            route = ("ip", "route", "add", "default", "via", self._network.address)
+            subprocess.run(["nsenter", f"--target={self._pid}", "--net", *route], check=True)
         while self.run("systemctl is-system-running").output.strip() not in ("running", "degraded"):
             assert time.monotonic() < until, f"{self.name} did not boot: {self.run('systemctl list-jobs').output}"
-            time.sleep(0.1)
+            time.sleep(0.3)
+
+    def reboot(self) -> None:
+        self.shut_down()
+        self.boot()
+
+    def copy_disk(self, layer: Path) -> None:
+        """Save this machine's changes as a layer for other machines."""
+        candidate = self._top / "copy"
+        subprocess.run(["cp", "--archive", self._top / "changes", candidate], check=True)
+        layer.parent.mkdir(parents=True, exist_ok=True)
+        candidate.rename(layer)
 
     def cut_power(self) -> None:
         """End the machine at once."""

@@ -1,7 +1,4 @@
-"""docs/setups/debian.md on whole machines: a cluster that two commands have made, under stops, upgrades and crashes.
-
-The tests share one cluster. Each restores it, except the last one, which removes the balancer's packages.
-"""
+"""docs/setups/debian.md on whole machines: a cluster under stops, upgrades and crashes."""
 
 from __future__ import annotations
 
@@ -59,7 +56,7 @@ def test_no_request_fails_when_a_node_leaves_and_joins(served: Served) -> None:
     with traffic(served.cluster, served.balancer):
         assert "the web server may be stopped" in web.succeed("rosterd-node leave")
         assert answers(served.balancer) == {"web2"}
-        assert "web1 gets requests" in web.succeed(served.line)
+        assert "web1 gets requests" in web.succeed(served.join_line("--exact-name"))
         served.until_all_answer()
 
 
@@ -93,8 +90,9 @@ def test_no_request_fails_in_reloads_and_restarts_of_units(served: Served) -> No
         for command in ("reload rosterd", "reload haproxy", "restart rosterd", "restart rosterd-agent"):
             balancer.succeed(f"systemctl {command}")
             until_settled(served)
-        served.webs[0].succeed("systemctl restart rosterd-agent")
-        served.until_all_answer()
+        for web in served.webs:
+            web.succeed("systemctl restart rosterd-agent")
+            served.until_all_answer()
     with outage(served.cluster, balancer, "restart of HAProxy"):
         balancer.succeed("systemctl restart haproxy")
         served.until_all_answer()
@@ -128,7 +126,11 @@ def test_nodes_rejoin_a_balancer_that_has_forgotten_them(served: Served) -> None
 
 def test_no_request_fails_when_daemon_or_agents_are_killed(served: Served) -> None:
     """Requests pass through neither of them, and systemd restarts both."""
-    killed = ((served.balancer, "rosterd"), (served.balancer, "rosterd-agent"), (served.webs[0], "rosterd-agent"))
+    killed = (
+        (served.balancer, "rosterd"),
+        (served.balancer, "rosterd-agent"),
+        *((web, "rosterd-agent") for web in served.webs),
+    )
     with traffic(served.cluster, served.balancer):
         for machine, unit in killed:
             before = pid_of(machine, unit)
@@ -163,7 +165,8 @@ def test_daemon_that_hangs_is_restarted_without_a_failed_request(served: Served)
 
 def test_second_run_of_the_set_up_commands_changes_nothing(served: Served) -> None:
     assert "nothing was changed" in served.balancer.succeed("rosterd init")
-    assert "nothing was changed" in served.webs[0].succeed(served.line)
+    for options in ("", "--exact-name"):
+        assert "nothing was changed" in served.webs[0].succeed(served.join_line(options))
 
 
 def test_gossip_key_is_replaced_on_all_machines_without_a_failed_request(served: Served) -> None:
@@ -178,8 +181,7 @@ def test_gossip_key_is_replaced_on_all_machines_without_a_failed_request(served:
         off.boot()
         refused = off.run(served.line)
         assert (refused.code, "if the gossip key was changed" in refused.output) == (1, True), refused.output
-        line = f"{served.line.rpartition(' ')[0]} {balancer.succeed('rosterd-node token').strip()}"
-        assert "joins again" in off.succeed(line)
+        assert "joins again" in off.succeed(served.join_line())
         served.until_all_answer()
         web.succeed("systemctl restart rosterd-agent")
         served.until_all_answer()
@@ -194,16 +196,19 @@ def test_units_are_hardened(served: Served) -> None:
         assert float(result.split(": ")[1].split()[0]) <= exposure, result
 
 
-def test_haproxy_serves_after_a_removal_and_a_purge_removes_all_files(served: Served) -> None:
-    balancer = served.balancer
+def test_haproxy_serves_after_a_removal_and_a_purge_removes_all_files(served: Served, spare: Machine) -> None:
+    """The user and the group stay, or their ids would give a later user the operator's keys."""
+    balancer = spare
+    balancer.succeed("rosterd init --join -", served.token())
+    until(lambda: answers(balancer) == {"web1", "web2"}, "answers through the new balancer")
+    ids = balancer.succeed("getent passwd rosterd && getent group rosterd")
     original = balancer.succeed("sha256sum /etc/haproxy/haproxy.cfg")
     with traffic(served.cluster, balancer):
         assert "HAProxy keeps the present servers" in balancer.apt("remove rosterd")
-    balancer.shut_down()
-    balancer.boot()
-    served.until_all_answer()
+    balancer.reboot()
+    until(lambda: answers(balancer) == {"web1", "web2"}, "answers after the boot")
     balancer.apt("purge rosterd rosterd-node")
     assert balancer.succeed("find / -xdev -name '*rosterd*' -not -path '/srv/*' -not -path '/var/log/*'") == ""
-    assert balancer.run("getent passwd rosterd").output == ""
+    assert balancer.succeed("getent passwd rosterd && getent group rosterd") == ids
     balancer.succeed("systemctl is-active haproxy")
     assert balancer.succeed("sha256sum /etc/haproxy/haproxy.cfg") == original

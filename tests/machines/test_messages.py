@@ -16,8 +16,7 @@ after_s = 1
 
 
 def test_balancer_without_servers_says_so(cluster: Cluster) -> None:
-    balancer = cluster.machine("lb1")
-    cluster.install(balancer, *cluster.packages)
+    balancer = cluster.balancer("lb1")
     balancer.succeed("rosterd init")
     # The mail server connects to itself when it starts.
     subprocess.run(["ip", "-n", cluster.network.name, "link", "set", "lo", "up"], check=True)

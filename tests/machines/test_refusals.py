@@ -7,13 +7,19 @@ import time
 import pytest
 
 from rosterd_node.join_token import Token, decode, encode
-from tests.machines.cluster import answers, until
-from tests.machines.conftest import Served
+from tests.machines.cluster import Cluster, answers, until
+from tests.machines.conftest import Served, serve
 from tests.machines.machine import Machine
 from tests.support.terminal import Terminal
 
 KEY = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="
 JOIN = "rosterd-node join - --role backend --port 3000"
+
+
+@pytest.fixture(scope="module")
+def served(cluster: Cluster) -> Served:
+    """A cluster of this file alone, since its tests add machines for good."""
+    return serve(cluster)
 
 
 @pytest.fixture(scope="module")
@@ -67,9 +73,7 @@ def test_join_that_was_killed_is_repaired_by_the_next_one(served: Served, new_no
 @pytest.fixture(scope="module")
 def second(served: Served) -> Machine:
     """A machine with the packages of a balancer that is not set up yet."""
-    machine = served.cluster.machine("lb2")
-    served.cluster.install(machine, *served.cluster.packages)
-    return machine
+    return served.cluster.balancer("lb2")
 
 
 def test_dry_run_shows_each_file_and_changes_nothing(second: Machine) -> None:

@@ -2,30 +2,61 @@
 
 from __future__ import annotations
 
-import os
-import sys
 from pathlib import Path
 
 import pytest
 
 from rosterd import __version__
-from tests.compat.releases import COMMITS, FIRST, TREE, output_of
-from tests.machines.cluster import Cluster, answers, traffic, until
+from tests.compat.releases import COMMITS, FIRST, TENTH, TREE, output_of
+from tests.machines.cluster import Cluster, answers, servers_at, traffic, until
+from tests.machines.conftest import serve
 from tests.machines.host import FOLDER
+from tests.machines.prepared import build
+from tools.fresh.options import Distro
 
-BUILD = "from tools.deb import DIST, build; list(build(DIST))"
 FILES = "cd /etc/rosterd && find . -type f | sort | xargs sha256sum"
 
 
 def packages_of(commit: str) -> list[Path]:
     """Return the packages of a release, which are built once."""
     tree = FOLDER / "releases" / commit
-    if len(list(tree.glob("dist/*.deb"))) != 2:
+    if not (tree / "dist").exists():
         tree.mkdir(parents=True, exist_ok=True)
         output_of("git", "-C", TREE, "archive", "--output", tree / "tree.tar", commit)
         output_of("tar", "-xf", "tree.tar", cwd=tree)
-        output_of(sys.executable, "-c", BUILD, cwd=tree, env=os.environ | {"PYTHONPATH": "daemon"})
-    return sorted(tree.glob("dist/*.deb"))
+    return build(tree, tree / "dist")
+
+
+def test_member_of_0_9_0_takes_its_name_and_survives_a_rollback(distro: Distro, packages: list[Path]) -> None:
+    old = packages_of(TENTH)
+    with Cluster(distro, old, has_gateway=True) as cluster:
+        served = serve(cluster)
+        balancer, web = served.balancer, served.webs[0]
+        join = served.join_line("--exact-name")
+
+        def switch_balancer(wanted: list[Path]) -> None:
+            daemon = f"daemon {wanted[0].name.split('_')[1]}"
+            cluster.install(balancer, *wanted)
+            until(lambda: daemon in balancer.run("rosterd version --running").output, daemon)
+
+        def servers_after_a_reboot() -> set[str]:
+            web.reboot()
+            until(lambda: web.run("rosterd-node status").code == 0, "return of web1")
+            return servers_at(balancer, web)
+
+        with traffic(cluster, balancer):
+            cluster.install(web, packages[0])
+            assert "0.10.0 or newer" in web.run(join).output
+            switch_balancer(packages)
+            web.succeed(join)
+            assert servers_after_a_reboot() == {"web1"}
+        with traffic(cluster, balancer):
+            switch_balancer(old)
+            cluster.install(web, old[0])
+            (name,) = servers_after_a_reboot()
+            assert name.startswith("web1-")
+            cluster.install(web, packages[0])
+            assert servers_after_a_reboot() == {"web1"}
 
 
 @pytest.mark.parametrize("commit", [each for each in COMMITS if each != FIRST])  # which had no packages

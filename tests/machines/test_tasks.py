@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from testbed.markdown import Page
-from tests.machines.cluster import answers, outage, stopwatch, traffic, until
-from tests.machines.conftest import Served
+from tests.machines.cluster import Cluster, answers, outage, stopwatch, traffic, until
+from tests.machines.conftest import Served, serve
 from tests.machines.machine import Machine
 from tests.support.certificate import Certificate
 from tools.fresh.machine import TREE
@@ -45,6 +45,12 @@ def shown(task: str, language: str = "sh", page: Page = PAGE) -> str:
     found = [block.text for block in page.blocks if (block.anchor, block.language) == (task, language)]
     assert found, f"{page.path} shows nothing for {task}"
     return "".join(found)
+
+
+@pytest.fixture(scope="module")
+def served(cluster: Cluster) -> Served:
+    """A cluster of this file alone, since its tests add machines for good."""
+    return serve(cluster)
 
 
 @pytest.fixture

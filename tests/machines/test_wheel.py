@@ -9,7 +9,6 @@ import pytest
 
 from testbed.markdown import Page
 from tests.machines.cluster import Cluster, answers, traffic, until
-from tests.machines.conftest import CHOSEN
 from tests.machines.host import obstacle
 from tests.support.documented import commands_in
 from tests.support.packages import TREE, built_wheel, copied_tree
@@ -17,7 +16,8 @@ from tools.deb import PLATFORMS
 
 OFFLINE = "cd /srv && PIP_NO_INDEX=1 PIP_FIND_LINKS='/srv/locked /usr/share/python-wheels'"
 """Debian's folder has the wheel of pip, which pipx installs for itself."""
-STATE = "find /etc/rosterd* /var/lib/rosterd* /usr/local/lib/systemd -type f; getent passwd rosterd"
+FILES = "find /etc/rosterd* /var/lib/rosterd* /usr/local/lib/systemd -type f"
+STATE = f"{FILES}; getent passwd rosterd"
 
 
 def documented(page, anchor):
@@ -35,7 +35,6 @@ def download_dependencies(machine, folder):
     subprocess.run(command, check=True, timeout=300)
 
 
-@pytest.mark.parametrize("distro", CHOSEN, ids=lambda distro: distro.suite)
 def test_three_commands_make_a_balancer_from_a_wheel(distro, tmp_path):
     if reason := obstacle():
         pytest.skip(reason)
@@ -69,4 +68,5 @@ def test_three_commands_make_a_balancer_from_a_wheel(distro, tmp_path):
 
         for command in documented("setups/by-hand.md", "removing-it"):
             balancer.succeed(command)
-        assert "rosterd" not in balancer.run(f"({STATE}; ls /usr/local/bin) 2>/dev/null").output
+        balancer.succeed("getent group rosterd")
+        assert "rosterd" not in balancer.run(f"({FILES}; ls /usr/local/bin) 2>/dev/null").output

@@ -1,0 +1,95 @@
+"""A machine with `--exact-name`, under load: the manual's playbook, a power cut, a clone and a new address."""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+import yaml
+
+from testbed.markdown import Page
+from tests.machines.cluster import answered, answers, servers_at, stopwatch, tell_haproxy, traffic, until
+from tests.machines.conftest import Served
+from tests.machines.machine import Machine
+from tools.fresh.machine import TREE
+
+
+def playbook() -> tuple[str, str]:
+    """Return the commands for web1 before and after the playbook's reboot."""
+    (block,) = (each for each in Page(TREE / "docs/setups/running.md").blocks if each.anchor == "in-a-playbook")
+    (play,) = yaml.safe_load(block.text.replace("{{ inventory_hostname }}", "web1"))
+    before, reboot, after = play["tasks"]
+    assert "reboot" in reboot
+    return before["command"], after["command"]
+
+
+def stay_out_until_put_back(served: Served) -> float:
+    """Wait for web1's server, put it back as the playbook does, and return when that began."""
+    until(lambda: servers_at(served.balancer, served.webs[0]) == {"web1"}, "server of web1")
+    assert served.webs[0].run("rosterd-node status").code == 1
+    began_at = time.monotonic()
+    served.balancer.succeed(playbook()[1])
+    assert answers(served.balancer) == {"web1", "web2"}
+    return began_at
+
+
+def test_playbook_keeps_a_machine_out_over_its_reboot(served: Served) -> None:
+    balancer, web = served.balancer, served.webs[0]
+    with traffic(served.cluster, balancer) as load, stopwatch("playbook"):
+        balancer.succeed(playbook()[0])
+        out_at = time.monotonic()
+        web.shut_down()
+        until(lambda: not servers_at(balancer, web), "removal of the server")
+        web.boot()
+        back_at = stay_out_until_put_back(served)
+    assert answered(load, out_at, back_at) == {"web2"}
+
+
+@pytest.mark.parametrize("end", [Machine.shut_down, Machine.cut_power])
+def test_disabled_server_stays_out_over_a_boot(served: Served, end) -> None:
+    balancer, web = served.balancer, served.webs[0]
+    with traffic(served.cluster, balancer) as load:
+        assert tell_haproxy(balancer, "disable server nodes/web1") == ""
+        out_at = time.monotonic()
+        until(lambda: all(sample.sent > out_at for sample in load.samples[-50:]), "end of the earlier requests")
+        end(web)
+        web.boot()
+        back_at = stay_out_until_put_back(served)
+    assert answered(load, out_at, back_at) == {"web2"}
+
+
+def until_served_with_a_suffix(served: Served, web: Machine, joined_at: str) -> None:
+    until(lambda: web.run("rosterd-node status").code == 0, "service with a suffix")
+    (name,) = servers_at(served.balancer, web)
+    assert name.startswith(f"{web.name}-")
+    for command in ("rosterd-node status", "journalctl --unit=rosterd-agent"):
+        assert f"joined at {joined_at}" in web.succeed(command)
+
+
+def test_clone_leaves_the_name_to_its_original_even_while_that_is_off(served: Served, web3: Machine) -> None:
+    balancer = served.balancer
+    web3.succeed(served.join_line("--exact-name"))
+    with traffic(served.cluster, balancer):
+        web3.shut_down()
+        clone = served.cluster.clone(web3)
+        try:
+            until_served_with_a_suffix(served, clone, web3.address)
+            web3.boot()
+            until(lambda: servers_at(balancer, web3) == {"web3"}, "return of the original")
+            assert f"alive member at {web3.address}" in clone.run(served.join_line("--exact-name")).output
+            clone.succeed(f"rosterd-node leave && {served.join_line('--exact-name --name web4')}")
+            assert (servers_at(balancer, web3), servers_at(balancer, clone)) == ({"web3"}, {"web4"})
+        finally:
+            clone.shut_down()
+
+
+def test_machine_at_a_new_address_has_a_suffix_until_it_joins_again(served: Served, web3: Machine) -> None:
+    join = served.join_line("--exact-name")
+    web3.succeed(join)
+    with traffic(served.cluster, served.balancer):
+        joined_at, web3.address = web3.address, served.cluster.network.new_address()
+        web3.reboot()
+        until_served_with_a_suffix(served, web3, joined_at)
+        with stopwatch("name at a new address"):
+            web3.succeed(join)
+        assert servers_at(served.balancer, web3) == {"web3"}
