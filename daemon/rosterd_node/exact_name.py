@@ -9,6 +9,8 @@ from __future__ import annotations
 import json
 from typing import NamedTuple
 
+from rosterd_node import advice
+
 QUERY = "rosterd-name"
 """Asks a balancer which member has the Serf name in the payload."""
 
@@ -52,7 +54,8 @@ def refusal(name: str, holder: Holder) -> str:
     """Return why a join does not take the name of a member at another address, with the remedy."""
     fact = f"the name {name} belongs to the {holder.status} member at {holder.address}"
     if holder.status == "failed":
-        return f"{fact}: if that machine is gone for good, run `rosterd forget {name}` on a balancer, and try again"
+        forget = advice.rosterd("forget", name)
+        return f"{fact}: if that machine is gone for good, run `{forget}` on a balancer, and try again"
     return f"{fact}: run `rosterd-node leave` here, and join with another --name"
 
 

@@ -27,7 +27,7 @@ LITERAL = re.compile(r"(?:`|\b(?:[Rr]un|see) )((?:rosterd-(?:host|deploy)|roster
 
 WITHOUT_ROSTERCTL = (
     *(f"rosterd/cli/{name}" for name in ("balancer.py", "balancer_setup.py", "shared_address.py", "rolling/")),
-    *(f"rosterd_node/{name}.py" for name in ("command", "joining", "local_agent", "machine")),
+    *(f"rosterd_node/{name}.py" for name in ("command", "joining", "local_agent", "machine", "renaming")),
     "rosterd/releases/script.py",
     "rosterd_node/registrar/sidecars/",
     "rosterd_node/replacement.py",
@@ -45,7 +45,7 @@ NO_COUNTERPART = {
 OF_SYSTEMD = re.compile("journalctl|systemctl")
 ONLY_UNDER_SYSTEMD = {
     *(f"rosterd/cli/{name}.py" for name in ("balancer", "balancer_setup", "shared_address", "wheel_install")),
-    *(f"rosterd_node/{name}.py" for name in ("joining", "local_agent", "machine")),
+    *(f"rosterd_node/{name}.py" for name in ("joining", "local_agent", "machine", "renaming")),
 }
 """`rosterd init`, keepalived's handover and `rosterd-node`. In a container, each refuses before such advice."""
 
