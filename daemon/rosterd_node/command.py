@@ -202,7 +202,7 @@ def _parser() -> argparse.ArgumentParser:
     for one, seconds in timeouts.items():
         longest = f"longest wait for the balancers [default: {seconds or own_state.WAIT_S:g}]"
         one.add_argument("--timeout", type=_duration, default=seconds, metavar="SECONDS", help=longest)
-        skip = "go on without this balancer if it cannot tell; repeatable"
+        skip = "go on without this balancer if it does not respond; repeatable"
         one.add_argument("--skip-balancer", action="append", default=[], type=str.strip, metavar="NAME", help=skip)
     printing = command("token", token, "print a token for `rosterd-node join` and `rosterd init --join`")
     printing.add_argument(

@@ -40,7 +40,7 @@ from rosterd.model import (
     members_of,
 )
 from rosterd.model.running import CheckFailure
-from rosterd.policy import Decision, decide
+from rosterd.policy import Decision, Held, decide
 from rosterd.policy.candidates import Ports
 from rosterd.report import Report, min_serving
 from rosterd.services.blocks import MATCH_REMEDY, DeclaredService, mismatch
@@ -92,8 +92,8 @@ def stage_of_unknown(report: Report, name: str) -> Stage:
     return _fails("gossip", f"none of the {known} known members has this name", remedy=remedy)
 
 
-def stages_of(report: Report, entry: Entry) -> Iterator[Stage]:
-    """Yield the stages of a known member, as far as they can be evaluated."""
+def stages_of(report: Report, entry: Entry, only: str = "") -> Iterator[Stage]:
+    """Yield the stages of a known member, or of `only` one server of its range, as far as they can be evaluated."""
     is_alive, age_s = entry.status is Status.ALIVE, round(report.now - entry.since)
     text = f"{entry.status.value} for {age_s} s"
     yield _passes("gossip", text) if is_alive else _fails("gossip", text, remedy=_remedy_for_gossip(report, entry))
@@ -127,7 +127,7 @@ def stages_of(report: Report, entry: Entry) -> Iterator[Stage]:
             yield _passes(
                 "service", f"matches {service.name}{_origin(service)}", setting="services.match", service=service.name
             )
-            servers = ports.servers_of(entry.subject, service).items()
+            servers = [each for each in ports.servers_of(entry.subject, service).items() if only in ("", each[0])]
             yield from _merged(
                 {port: list(_service_stages(report, report.decision, service, name)) for name, port in servers}
             )
@@ -233,7 +233,7 @@ def _service_stages(report: Report, decision: Decision, service: ServiceSettings
         yield _why_no_server(report, decision, service, name)
         return
     if held := next((hold for hold in decision.held if (hold.service, hold.name) == (service.name, name)), None):
-        yield _passes("hold", f"kept: {REASONS[held.why]}", setting="policy.hold_s", service=service.name)
+        yield _hold(held, is_guarded=bool(decision.guard))
     member = report.table.entries[member_of(name)].subject
     yield from _port(report, service, member)
     yield _state(service.name, server, member)
@@ -245,6 +245,14 @@ def _service_stages(report: Report, decision: Decision, service: ServiceSettings
         yield from _slow_start(weights, service, server)
         yield from _ejection(weights, service, server)
     yield from _in_haproxy(report, service.name, server)
+
+
+def _hold(held: Held, *, is_guarded: bool) -> Stage:
+    if is_guarded and held.why in (Status.FAILED.value, Status.UNSEEN.value):
+        forget = advice.rosterd("forget", member_of(held.name))
+        text = f"kept by the isolation guard: {REASONS[held.why]}; if it is gone for good, run `{forget}`"
+        return _passes("hold", text, service=held.service)
+    return _passes("hold", f"kept: {REASONS[held.why]}", setting="policy.hold_s", service=held.service)
 
 
 def _why_no_server(report: Report, decision: Decision, service: ServiceSettings, name: str) -> Stage:
@@ -448,8 +456,9 @@ def explanation(report: Report, name: str, what_if: str = "", client: Address | 
         return _service_explanation(report, name, what_if)
     if entry is None and _is_url(report, name):
         return _url_explanation(report, name, what_if, client)
-    stages = list(stages_of(report, entry)) if entry else [stage_of_unknown(report, name)]
-    gets_traffic = entry is not None and entry.name in _members_serving(report, would=bool(what_if))
+    one_port = name if member_of(name) != name else ""
+    stages = list(stages_of(report, entry, one_port)) if entry else [stage_of_unknown(report, name)]
+    gets_traffic = entry is not None and (one_port or entry.name) in _members_serving(report, would=bool(what_if))
     if entry is None and (of_static := list(_static_stages(report, name))):
         stages, gets_traffic = of_static, any(stage.holds for stage in of_static)
     notes = joint_notes(notes_answer(report, entry.name if entry else name))
@@ -473,8 +482,12 @@ def _static_stages(report: Report, name: str) -> Iterator[Stage]:
     backends = {backend for backend, servers in running.items() if name in servers and backend not in services}
     backends.update(service for service, server in report.template_servers if server == name)
     for service in sorted(backends):
+        seen = running.get(service, {}).get(name)
         if name in serving_in(report, service):
             yield _passes("service", "a static server, which is up", service=service)
+        elif seen and seen.state is not AdminState.READY and not seen.unresolved:
+            remedy = f"run `set server {service}/{name} state ready` on HAProxy's socket"
+            yield _fails("service", f"a static server in the state {seen.state.value}", remedy=remedy, service=service)
         else:
             yield _fails("service", "a static server, which is down or drained", service=service)
 

@@ -1014,6 +1014,8 @@ class Agent(Reachability):
     """Health score of the agent, from 0 (healthy) to 7."""
     address: str | None
     """Address of the agent's own member; null while it is not known."""
+    gossip_port: int | None
+    """The port on which it gossips; null while that is not known."""
     encrypted: bool | None
     """True if gossip is encrypted; null while that is not known."""
     alone: bool

@@ -608,6 +608,7 @@ def _requested_reloads(requests: RequestedReloads) -> schema.RequestedReloads:
 def _agent(overview: Overview) -> schema.Agent:
     report = overview.report
     listed = len(report.table.entries) - len(overview.members.get((ALL, Status.UNSEEN.value), ()))
+    own = report.table.entries.get(report.own_name)
     return {
         "reachable": not report.agent_error,
         "state_age_s": report.age_s(report.agent_since),
@@ -615,6 +616,7 @@ def _agent(overview: Overview) -> schema.Agent:
         "stale": report.is_stale,
         "health_score": report.health_score,
         "address": str(report.own_address) if report.own_address else None,
+        "gossip_port": own.record.port if own and own.record else None,
         "encrypted": report.encrypted,
         "alone": not report.agent_error and listed == 1,
         "admits_anyone": report.admits_anyone,

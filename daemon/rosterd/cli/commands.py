@@ -180,7 +180,7 @@ _node_timeout = _seconds(
 _timeout = _seconds(
     "--timeout",
     type=_Seconds(0.1),
-    help=f"Time for the nodes to respond [default: {RESPONSE_S:g}], and for a --wait without SECONDS",
+    help=f"Time for the nodes to respond [default: {RESPONSE_S:g}]. If given, it also limits a --wait without SECONDS",
 )
 _wait = click.option(
     "--wait",
@@ -480,7 +480,7 @@ def ready(
 
     NODE is a node's tag `node` or its Serf name; NODE/SERVICE changes one service only. With `--wait`, return when
     the nodes have joined and are back: in each of their services, on each balancer, a new health check has passed and
-    slow start is over. Its time is added to the wait. With `--service`, end the maintenance of that service.
+    slow start is over. The wait grows by that time. With `--service`, end the maintenance of that service.
     With `--local`, end the nodes' manual state on this balancer instead, also while they are away.
     """
     from rosterd.cli import local_states, maintenance, nodes, output

@@ -23,7 +23,7 @@ OTHERS_WITHIN_S = 15.0
 _WORDS = {
     FORGOTTEN: "has forgotten it",
     IN_USE: "keeps it, because it has members: stop them first",
-    UNKNOWN: "has no declared service of this name or host, and misses no such node",
+    UNKNOWN: "has no declared service of this name or host, and no failed node of this name",
 }
 _SILENT = "does not respond, and may keep it: repeat this when its rosterd runs again"
 

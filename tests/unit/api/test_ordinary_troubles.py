@@ -110,6 +110,32 @@ def test_guard_promises_to_keep_a_dead_server_only_if_it_does(kept_for_s):
     assert ("no failed member is removed" in guard.text) is (kept_for_s is None)
 
 
+@pytest.mark.parametrize("runs", [{}, TIMED_OUT])
+def test_alert_names_the_port_before_any_member_has_failed(runs):
+    members = record("lb", "10.0.0.9", role="balancer")._replace(port=7950), RANGE
+    found = report(*members, view=replace(EMPTY, health_score=7), runs=runs)
+    text = problems(replace(found, own_name="lb", health_score=7))["isolation guard"]
+    assert ("7950" in text, "still serve" in text) == (True, not runs)
+
+
+def test_one_port_is_explained_by_itself():
+    found = report(RANGE, runs={PORTS[1]: TIMED_OUT[PORTS[1]]})
+    answers = [explanation(found, name) for name in ("web1", *PORTS)]
+    assert [(each["gets_traffic"], bool(each["reason"])) for each in answers] == [
+        (True, True),
+        (True, False),
+        (False, True),
+    ]
+
+
+@pytest.mark.parametrize("health_score", [0, 7])
+def test_hold_is_explained_by_what_keeps_the_server(health_score):
+    view = replace(EMPTY, served=report(RANGE).decided.lines, health_score=health_score)
+    stages = explanation(report(RANGE._replace(status=b"failed"), view=view), "web1")["stages"]
+    (hold,) = (each for each in stages if each["stage"] == "hold")
+    assert ("rosterd forget web1" in hold["text"], not hold["setting"]) == (bool(health_score),) * 2
+
+
 def test_outage_names_the_manual_states():
     found = report(RANGE, view=replace(EMPTY, overrides=dict.fromkeys(KEYS, AdminState.MAINT)))
     outage = problems(found)["not serving"]

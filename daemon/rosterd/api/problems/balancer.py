@@ -50,8 +50,7 @@ def of_gossip(status: schema.Facts) -> Iterator[Problem]:
     if status["guard"] and (silent := status.get("silent_nodes")):
         yield _no_gossip(silent, status["guard"])
     elif status["guard"]:
-        effect = "failed members are kept while they answer" if _removes_dead(status) else "no failed member is removed"
-        yield _problem(kinds.GUARD, f"{effect}: {status['guard']}")
+        yield _problem(kinds.GUARD, _guard_text(status))
     if overridden := status.get("guard_overridden"):
         yield _problem(kinds.GUARD_OVERRIDDEN, f"failed members are removed although {overridden}")
     if blocked := status.get("blocked_udp"):
@@ -65,6 +64,20 @@ def of_gossip(status: schema.Facts) -> Iterator[Problem]:
     if status["agent"].get("alone") and any(map(_lacks_members, status["services"])):
         remedy = "if the nodes' agents run, run `serf join BALANCER` on one of them, and list some nodes in serf.seeds"
         yield _problem(kinds.ALONE, f"this balancer is alone in its cluster: {remedy}")
+
+
+def _guard_text(status: schema.Facts) -> str:
+    """Say what the guard does. With gossip blocked, the health score rises long before the first member fails."""
+    if _removes_dead(status):
+        return f"failed members are kept, and those that are down go after policy.max_hold_s: {status['guard']}"
+    text, agent = f"no failed member is removed: {status['guard']}", status["agent"]
+    port = agent.get("gossip_port")
+    if not (port and agent["reachable"] and agent["health_score"]):
+        return text
+    states = [states_in(service) for service in status["services"]]
+    if any(each["up"] for each in states) and not any(each["down"] for each in states):
+        text += "; the machines still serve"
+    return f"{text}; unless this machine is overloaded, open port {port} for TCP and UDP in both directions"
 
 
 def _removes_dead(status: schema.Facts) -> bool:

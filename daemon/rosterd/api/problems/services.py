@@ -91,7 +91,10 @@ def _manual_states(service: schema.Service) -> str:
         machines = by_machine(row["name"] for row in rows if row["state"] == state)
         names = [joint_name(servers) for servers in machines.values()]
         parts.append(f"{state} was set manually for {first_few(names, MAX_NAMED)}")
-    return "; ".join([*parts, how_to_end(rows[0]["name"])])
+    remedy = how_to_end(rows[0]["name"])
+    if len(by_machine(row["name"] for row in rows)) > 1:
+        remedy += ", and the same for the others"
+    return "; ".join([*parts, remedy])
 
 
 def _how_to_forget(name: str) -> str:
