@@ -90,6 +90,7 @@ class TestStatus:
                 "admits_anyone": False,
                 "alone": False,
                 "address": None,
+                "gossip_port": None,
                 "error": "",
             },
             "haproxy": {
