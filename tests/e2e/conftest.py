@@ -41,7 +41,7 @@ THRIFTY_GO = {"GOGC": "400", "GOMAXPROCS": "1"}
 
 
 def pytest_configure() -> None:
-    """Set variables for the engines and their clients. No container inherits them."""
+    """Set variables for the labs' engines and all clients. No container inherits them."""
     os.environ.update(THRIFTY_GO)
 
 
@@ -89,7 +89,9 @@ def pytest_runtestloop(session: pytest.Session) -> Generator[None, object, objec
 def running_engine() -> Iterator[None]:
     with tempfile.TemporaryDirectory(prefix="rosterd-engine-") as folder, (Path(folder) / "log").open("wb") as log:
         command = ["dockerd", "--exec-root", f"{folder}/exec", "--pidfile", f"{folder}/pid"]
-        with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log) as process:
+        # Its docker-proxy carries the tests' heaviest load, and so keeps all its threads.
+        environ = {name: value for name, value in os.environ.items() if name not in THRIFTY_GO}
+        with subprocess.Popen(command, env=environ, stdin=subprocess.DEVNULL, stdout=log, stderr=log) as process:
             try:
                 give_up_at = time.monotonic() + ENGINE_START_S
                 while not answers():
