@@ -40,7 +40,7 @@ from testbed.load import load_in_a_thread
 from testbed.loopback import GOSSIP_PORT, RPC_PORT, free_address
 from testbed.polling import POLL_S, WITHIN_S, throughout, until  # noqa: F401  tests import them from here
 from testbed.serf_agent import SerfAgent
-from testbed.shipped import SHIPPED_SOURCE
+from testbed.shipped import OUTLINE
 from testbed.web_server import WebServer
 
 HAPROXY_HOME = Path(__file__).parents[1] / "haproxy"
@@ -154,14 +154,14 @@ class Daemon:
 
     @property
     def _can_be_forked(self) -> bool:
-        return not (self.program or self.prefix or any(name.startswith(("PYTHON", "LD_")) for name in self.environ))
+        return not (self.program or any(name.startswith(("PYTHON", "LD_")) for name in self.environ))
 
     def spawn(self) -> None:
         """Start the daemon and return at once."""
         with (self.directory / "rosterd.log").open("ab") as log:
             arguments = ["run", "--settings", str(self.settings_file)]
             environ = os.environ | dict(self.environ)
-            if not self._can_be_forked:
+            if self.prefix or not self._can_be_forked:
                 command = [*self.prefix, *(self.program or PROGRAM), *arguments]
                 self.process = subprocess.Popen(command, env=environ, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
             else:
@@ -320,7 +320,7 @@ class Balancer:
         )
         self.daemon = Daemon(directory, (self.address, ADMIN_PORT), prefix)
         self.template = directory / "haproxy.cfg.j2"
-        self.template.write_text(SHIPPED_SOURCE, encoding="utf-8")
+        self.template.write_text(OUTLINE, encoding="utf-8")
         self.settings = _merged(self._own_settings(), settings or {})
         self.write_settings()
         self._webs: list[WebNode] = []

@@ -2,7 +2,7 @@
 
 The whole program runs, in a process of its own, with the given arguments, environment and files. The imports are
 done before. A test of the start itself, or of a program that starts rosterd, runs the command instead. The small
-servers of the tests start in the same way.
+servers of the tests are forks of a second process, which is much smaller.
 
 Two more things save processor time:
 
@@ -10,7 +10,7 @@ Two more things save processor time:
 - A program that ends with an exit code does not free its objects one by one: each page of memory that it shares with
   the forking process would be copied for that.
 
-`python -m testbed.forked_rosterd FD` is the process that forks. The processes that it starts become children of
+`python -m testbed.forked_rosterd FD KIND` is the process that forks. The processes that it starts become children of
 the process that requested them, which can wait for them as for any other child.
 """
 
@@ -33,6 +33,7 @@ import warnings
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
+from importlib import import_module
 from pathlib import Path
 from subprocess import CompletedProcess
 from tempfile import TemporaryFile
@@ -46,6 +47,12 @@ _MAX_REQUEST_BYTES = 1 << 20
 _POLL_S = 0.01
 _PR_SET_CHILD_SUBREAPER = 36
 _ONE_REQUEST_AT_A_TIME = threading.Lock()
+_RENDER_PROCESS = "rosterd.config.render_process"
+_PRELOADED = (
+    *("admin.server", "config.render_process", "daemon", "notify.messenger"),
+    *("cli.check", "cli.deploy", "cli.dry_run", "cli.local_states", "cli.nodes", "cli.queries"),
+)
+"""The modules of the daemon and of the commands that tests run most often."""
 
 _exit_unmeasured = posix._exit
 """Under `make coverage`, `os._exit` first writes a file. A process that only forks need not, and a renderer may not."""
@@ -98,7 +105,7 @@ def start(
     with _ONE_REQUEST_AT_A_TIME:
         _adopt_orphans(1)
         try:
-            channel = _forker()
+            channel = _forker("rosterd" if module == "rosterd" else "servers")
             socket.send_fds(channel, [request.encode()], files)
             return ForkedProcess(int(channel.recv(32)))
         finally:
@@ -128,11 +135,11 @@ def run(
 
 
 @cache
-def _forker() -> socket.socket:
+def _forker(kind: str) -> socket.socket:
     """Start the process that forks; it ends when this one does, since that closes the channel."""
     here, there = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with there:
-        command = [sys.executable, "-m", "testbed.forked_rosterd", str(there.fileno())]
+        command = [sys.executable, "-m", "testbed.forked_rosterd", str(there.fileno()), kind]
         process = subprocess.Popen(command, cwd=_TREE, stdin=subprocess.DEVNULL, pass_fds=[there.fileno()])
     atexit.register(process.wait)
     atexit.register(here.close)
@@ -213,7 +220,7 @@ class _PopenThatForksRenderers(subprocess.Popen):
     """A process that renders is a fork of this one; it takes no lock that another thread could hold."""
 
     def __new__(cls, args: Sequence[str], *_: object, **options: Any) -> Any:
-        if args[-1] != render_process.__name__:
+        if args[-1] != _RENDER_PROCESS:
             return super().__new__(cls)
         with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # of a fork beside threads
             pid = os.fork()
@@ -237,10 +244,30 @@ def _render(stdin: int, environ: Mapping[str, str]) -> NoReturn:
         os.environ.clear()
         os.environ.update(environ)
         Path("/proc/self/comm").write_text(RENDERER, encoding="ascii")
-        render_process.main()
+        sys.modules[_RENDER_PROCESS].main()
         code = 0
     finally:
         _exit_unmeasured(code)
+
+
+def _import_rosterd() -> None:
+    for name in _PRELOADED:
+        import_module(f"rosterd.{name}")
+
+
+def _compiled_outline() -> object:
+    """Compile the template of most tests, also the fragments that it includes only under a condition."""
+    from rosterd.config.files import with_current_shipped  # noqa: PLC0415  the tests' servers need none of these
+    from rosterd.config.server_loops import prepared  # noqa: PLC0415
+    from rosterd.config.template import SHIPPED, Template  # noqa: PLC0415
+    from testbed.shipped import OUTLINE  # noqa: PLC0415
+
+    prepared(with_current_shipped(Template("extending", f'{{% extends "{SHIPPED}" %}}')))
+    template = with_current_shipped(Template("outline", OUTLINE))
+    environment = prepared(template)
+    for part in template.parts:
+        environment.get_template(part.name)
+    return environment
 
 
 def _save_coverage() -> None:
@@ -253,17 +280,11 @@ if __name__ == "__main__":
     _end = _ShortEnd()
 
     gc.disable()
-
-    import rosterd.admin.server
-    import rosterd.cli.check
-    import rosterd.daemon  # noqa: F401  the forks use these modules
-    from rosterd.config import render_process, server_loops
-    from rosterd.config.files import with_current_shipped
-    from rosterd.config.template import Template
-    from testbed.shipped import OUTLINE, SHIPPED_SOURCE
-
-    # Files stay compiled as long as a template has them.
-    _kept = [server_loops.prepared(with_current_shipped(Template("kept", text))) for text in (SHIPPED_SOURCE, OUTLINE)]
+    if sys.argv[2] == "rosterd":
+        _import_rosterd()
+        _kept = _compiled_outline()  # a file stays compiled as long as a template has it
+    else:
+        import_module("asyncio")
     _save_coverage()
     gc.freeze()
     gc.enable()
@@ -271,6 +292,6 @@ if __name__ == "__main__":
         _module = _fork_at_request(_channel)
     if _module == "rosterd":
         subprocess.Popen = _PopenThatForksRenderers
-    if not _module.startswith("rosterd"):
+    else:
         sys.settrace(None)  # `make coverage` has nothing to measure in a server of the tests
     _end.run(_module)

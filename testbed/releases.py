@@ -66,7 +66,7 @@ def install(commit: str, directory: Path) -> Release:
         (directory / "missing.lock").write_text(missing, encoding="utf-8")
         output_of(
             *(sys.executable, "-m", "pip", "install", "--require-hashes", "--only-binary", ":all:", "--no-deps"),
-            *("--target", site, "-r", directory / "missing.lock"),
+            *("--no-compile", "--target", site, "-r", directory / "missing.lock"),
         )
     path = [str(tree / "daemon"), str(site)]
     program.write_text(

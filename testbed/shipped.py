@@ -15,7 +15,7 @@ def _inlined(name):
 SHIPPED_SOURCE = _inlined(SHIPPED)
 
 OUTLINE = _SOURCES[SHIPPED]
-"""The main file, which includes the fragments. An edit of it is cheaper: the fragments stay compiled."""
+"""The main file, which includes the fragments. A `Balancer` has it: an edit leaves the fragments compiled."""
 
 
 def server_lines(configuration: str) -> list[str]:

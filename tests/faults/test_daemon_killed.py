@@ -17,7 +17,6 @@ import pytest
 
 from testbed.balancer import Balancer, WebNode
 from testbed.haproxy_process import BINARY
-from testbed.shipped import OUTLINE
 from tests.faults.schedule import moments
 
 KILLS = int(os.environ.get("KILLS", "60"))
@@ -48,7 +47,6 @@ def test_file_is_valid_and_no_request_fails_when_the_daemon_is_killed_at_random_
     """
     when = moments()
     with Balancer(tmp_path, {"reload": {"debounce_s": 0.0, "min_interval_s": 0.0, "max_old_workers": 50}}) as balancer:
-        balancer.edit_template(OUTLINE)
         balancer.start()
         webs = [balancer.add_web(weight=WEIGHTS[0]) for _ in range(2)]
         balancer.wait_served(*webs)

@@ -39,7 +39,7 @@ from testbed import forked_rosterd
 from testbed.members import record, table_of
 from testbed.polling import WITHIN_S
 from testbed.reports import EARLY, each_status
-from testbed.shipped import SHIPPED_SOURCE, server_lines
+from testbed.shipped import OUTLINE, SHIPPED_SOURCE, server_lines
 from tests.support.answers import members_answer
 from tests.support.command_line import command_names
 from tests.support.insight import answering
@@ -109,7 +109,7 @@ def node(tmp_path: Path) -> Node:
     """A node with the shipped template."""
     node = Node(tmp_path)
     node.write_settings()
-    node.template.write_text(SHIPPED_SOURCE, encoding="utf-8")
+    node.template.write_text(OUTLINE, encoding="utf-8")
     node.members.write_text(printed(replace(EARLY, table=table_of(record("web-1", "10.0.0.1")))), encoding="utf-8")
     return node
 
@@ -220,7 +220,7 @@ class TestExitCodes:
 
     def test_configuration_that_haproxy_rejects_is_an_error(self, node: Node) -> None:
         """The error has HAProxy's own message, with the wrong keyword."""
-        broken = node.template.read_text(encoding="utf-8").replace("    retries ", "    retrys ")
+        broken = SHIPPED_SOURCE.replace("    retries ", "    retrys ")
         node.template.write_text(broken, encoding="utf-8")
         fails(node.runs("check"), 6, "unknown keyword 'retrys'", "'defaults' section")
 

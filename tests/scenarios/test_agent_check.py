@@ -14,6 +14,7 @@ import pytest
 
 from testbed.balancer import Balancer, WebNode, throughout
 from testbed.loopback import free_address, free_port
+from testbed.shipped import SHIPPED_SOURCE
 
 LEVEL_FOR_S = 10.0
 AGENT_LINE = "    default-server agent-check agent-addr {} agent-port {} agent-inter 200ms\n"
@@ -59,7 +60,7 @@ class Checked:
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Checked]:
     """A balancer whose template gives its servers the agent."""
     with running_agent() as agent, Balancer(tmp_path_factory.mktemp("b")) as balancer:
-        text = balancer.template.read_text()
+        text = SHIPPED_SOURCE
         mark = "    default-server check inter "
         assert text.count(mark) == 1
         balancer.edit_template(text.replace(mark, AGENT_LINE.format(*agent.server_address) + mark))

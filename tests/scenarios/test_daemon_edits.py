@@ -20,7 +20,6 @@ AFTER = "frontend traffic\n"
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Balancer]:
     """A running balancer with one web node."""
     with Balancer(tmp_path_factory.mktemp("b"), {"reload": {"min_interval_s": 0.1}}) as made:
-        made.edit_template(OUTLINE)
         made.start()
         made.wait_served(made.add_web())
         yield made

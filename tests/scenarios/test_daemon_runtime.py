@@ -21,6 +21,7 @@ from testbed.authority import authority
 from testbed.balancer import SECOND_PORTS, Balancer, WebNode, throughout
 from testbed.frozen import freeze
 from testbed.haproxy_process import version_under_test
+from testbed.shipped import SHIPPED_SOURCE
 
 LONGEST_REQUEST_S = 60.0
 DRAIN_S = 8.0
@@ -390,7 +391,7 @@ def test_server_of_a_static_algorithm_is_added_by_a_reload_at_once(balancer: Bal
     """HAProxy cannot add it at run time, so the daemon sends no command."""
     good = balancer.template.read_text()
     mark = balancer.daemon.mark()
-    balancer.edit_template(good.replace("balance {{ service.balance }}", "balance static-rr"))
+    balancer.edit_template(SHIPPED_SOURCE.replace("balance {{ service.balance }}", "balance static-rr"))
     balancer.daemon.wait_event("proxy.reloaded", mark)
     mark = balancer.daemon.mark()
     node = balancer.add_web()

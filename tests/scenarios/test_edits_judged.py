@@ -8,7 +8,9 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from rosterd.api.problems import OPEN_GOSSIP
+from rosterd.config.last_good import GoodTemplate
 from testbed.balancer import Balancer, WebNode, throughout
+from testbed.shipped import SHIPPED_SOURCE
 
 
 @pytest.fixture(scope="module")
@@ -113,8 +115,8 @@ def test_edit_that_hides_haproxy_from_the_daemon_is_rejected(
     balancer: Balancer, web: WebNode, add_web: Callable[[], WebNode]
 ) -> None:
     """HAProxy would accept the reload, and the daemon could not control the new worker."""
-    mark, good = balancer.daemon.mark(), balancer.template.read_text()
-    balancer.edit_template(good.replace("level admin", "level user"))
+    mark = balancer.daemon.mark()
+    balancer.edit_template(SHIPPED_SOURCE.replace("level admin", "level user"))
     error = balancer.daemon.wait_event("config.candidate_rejected", mark)["error"]
     assert "lacks `level admin`" in error
     balancer.wait_ready()
@@ -133,9 +135,9 @@ def test_edit_that_disables_all_servers_is_undone(
     balancer.haproxy.ask(f"set server nodes/{by_hand.name} state maint")
     balancer.daemon.wait_event("server.manual_state_set", server=by_hand.name)
     balancer.wait_converged()
-    mark, good = balancer.daemon.mark(), balancer.template.read_text()
+    mark = balancer.daemon.mark()
     disabled = "    balance roundrobin\n.if version_atleast(2.4)\n    default-server disabled\n.endif\n"
-    balancer.edit_template(good.replace("    balance {{ service.balance }}\n", disabled))
+    balancer.edit_template(SHIPPED_SOURCE.replace("    balance {{ service.balance }}\n", disabled))
     error = balancer.daemon.wait_event("config.candidate_rejected", mark)["error"]
     assert f"nodes/{web.name}: state maint to ready" in error
     balancer.until(lambda: balancer.answering() == {web.address}, "the server to serve again")
@@ -195,7 +197,7 @@ def test_edit_that_leaves_a_server_out_is_rejected_without_a_reload(balancer: Ba
     assert balancer.running_names() == {web.name}
     status = balancer.daemon.status()
     assert (status["reloads"], status["reloads_failed"]) == (before["reloads"], before["reloads_failed"])
-    assert (balancer.directory / "last-good.cfg.j2").read_text() == good
+    assert GoodTemplate(balancer.directory).read().source == good
 
 
 def test_settings_with_networks_cause_no_warning_about_open_gossip(balancer: Balancer) -> None:

@@ -7,7 +7,6 @@ import base64
 import json
 import os
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
 from itertools import count
@@ -18,6 +17,7 @@ import pytest
 from rosterd.errors import KeysError
 from rosterd.serf.keys import Keyring, KeyTable, key_rotation
 from rosterd.serf.missing_search import FILE
+from testbed import forked_rosterd
 from testbed.balancer import Balancer, until
 from testbed.loopback import free_address
 from testbed.serf_agent import SerfAgent
@@ -68,13 +68,7 @@ async def table_of(agent: SerfAgent) -> KeyTable:
 def rosterd(agent: SerfAgent, *arguments: str) -> subprocess.CompletedProcess[str]:
     """Run the command beside an agent, as an operator does."""
     environ = {"ROSTERD_SERF__RPC_ADDRESS": f"{agent.address}:{agent.ports[1]}"}
-    return subprocess.run(
-        [sys.executable, "-m", "rosterd", "keys", *arguments],
-        env=os.environ | environ,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
+    return forked_rosterd.run(["keys", *arguments], os.environ | environ, "", within_s=240)
 
 
 def test_rotation_replaces_the_key_of_all_members_permanently(agents: list[SerfAgent]) -> None:

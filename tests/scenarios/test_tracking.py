@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from testbed.balancer import Balancer, WebNode, replace
+from testbed.shipped import SHIPPED_SOURCE
 
 AGAIN = {"name": "again", "hosts": ["again.example"], "match": {"role": "backend"}}
 SERVER_LINE = " id {{ server.id }} weight"
@@ -21,7 +22,7 @@ CHECKS = re.compile(r"(?m)^(    default-server (?:check|rise) .*)$")
 def balancer(tmp_path: Path) -> Iterator[Balancer]:
     """A balancer of two services with the same members; each server of the second one tracks that of the first."""
     with Balancer(tmp_path, {"services": [{"name": "nodes"}, AGAIN]}) as balancer:
-        text = balancer.template.read_text(encoding="utf-8")
+        text = SHIPPED_SOURCE
         assert text.count(SERVER_LINE) == 1
         text = CHECKS.sub(
             r"{% if service.name == 'nodes' %}\n\1\n{% endif %}", text.replace(SERVER_LINE, TRACKING_LINE)
