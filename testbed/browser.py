@@ -31,6 +31,16 @@ T = TypeVar("T")
 WITHIN_S = 60.0
 POLL_S = 0.01
 
+_OF_THE_TOOLBAR = ("WebUIOmniboxPopup", "WebUIOmniboxAimPopup", "InitialWebUI")
+_OF_FURTHER_PROCESSES = ("BackForwardCache", "SpareRendererForSitePerProcess", "RenderDocument")
+_SAVES_CPU = (
+    "--kiosk",
+    "--renderer-process-limit=1",
+    "--disable-site-isolation-trials",
+    "--disable-features=" + ",".join(_OF_THE_TOOLBAR + _OF_FURTHER_PROCESSES),
+)
+"""Without these, Chromium draws a toolbar that nobody sees, and starts a process for each page."""
+
 
 @dataclass(frozen=True, slots=True)
 class Look:
@@ -54,7 +64,8 @@ class Browser:
 
     def look(self, url: str, look: Look = Look()) -> None:
         """Open a page with this look, and drop earlier messages of the console."""
-        self._driver.get("about:blank")
+        if self._driver.current_url != "about:blank":
+            self.leave()
         self.console_messages()
         screen = {"width": look.width, "height": look.height, "deviceScaleFactor": look.scale, "mobile": False}
         self._command("Emulation.setDeviceMetricsOverride", screen)
@@ -162,7 +173,7 @@ def browser() -> Iterator[Browser]:
     options = webdriver.ChromeOptions()
     options.binary_location = _program("chromium")
     options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
-    for argument in ("--headless=new", "--disable-gpu", "--disable-dev-shm-usage", "--hide-scrollbars"):
+    for argument in ("--headless=new", "--disable-gpu", "--disable-dev-shm-usage", "--hide-scrollbars", *_SAVES_CPU):
         options.add_argument(argument)
     if os.geteuid() == 0:
         options.add_argument("--no-sandbox")  # root cannot use the sandbox, and these pages are our own
