@@ -1,5 +1,8 @@
 """What a release keeps in the state directory, from 0.3.0 on, is read by the present tree, and the other way round."""
 
+import io
+from contextlib import redirect_stdout
+
 import pytest
 
 from rosterd_node.declaration import with_protected_mark
@@ -63,6 +66,15 @@ print(json.dumps(fields_of(rollbacks.read())))
 """
 
 
+def output_of(release, program):
+    """Run a program with the modules of a release. This process has the present ones."""
+    if release is not PRESENT:
+        return release.python("-c", program)
+    with redirect_stdout(io.StringIO()) as output:
+        exec(program, {})  # noqa: S102
+    return output.getvalue()
+
+
 @pytest.mark.parametrize("is_upgrade", [True, False], ids=["upgrade", "rollback"])
 @pytest.mark.parametrize("commit", [FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH])
 @pytest.mark.stored_data
@@ -72,9 +84,9 @@ def test_acme_files_and_canary_rollbacks_are_read_whole(tmp_path, commit, releas
     (tmp_path / "bundle").write_bytes(authority().issue("a.test").bundle)
     stores = STORES.format(folder=str(tmp_path))
     spent = SPENT_IN_TIMES if is_upgrade and commit == FOURTH else SPENT_IN_BUDGETS
-    written = writer.python("-c", stores + spent + WRITE + READ)
-    assert reader.python("-c", stores + READ) == written
-    PRESENT.python("-c", stores + SPENT_IN_BUDGETS + HAS_SPENT)
+    written = output_of(writer, stores + spent + WRITE + READ)
+    assert output_of(reader, stores + READ) == written
+    output_of(PRESENT, stores + SPENT_IN_BUDGETS + HAS_SPENT)
 
 
 @pytest.mark.parametrize("commit", [FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH])

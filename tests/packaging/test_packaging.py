@@ -197,7 +197,7 @@ def environment(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Enviro
     subprocess.run([sys.executable, "-m", "venv", made.path], check=True, timeout=INSTALL_S)
     locked = TREE / "requirements" / "balancer.lock"
     wheels = ("--only-binary", ":all:")
-    made.runs("pip", "install", "--quiet", "--require-hashes", *wheels, "--requirement", str(locked))
+    made.runs("pip", "install", "--quiet", "--no-compile", "--require-hashes", *wheels, "--requirement", str(locked))
     made.runs("pip", "install", "--quiet", "--no-deps", "--no-index", str(wheel))
     return made
 
