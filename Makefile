@@ -123,8 +123,7 @@ machines: options = -s $(C)
 
 machine-debs:
 	@compose/setup machines
-	@rm -f dist/*.deb
-	@.venv/bin/python -m tools.deb
+	@.venv/bin/python -m tests.machines.prepared
 
 browser: ## Look at the page with a real browser, without a screen; installs chromium
 browser: level = browser

@@ -90,6 +90,11 @@ when_idle() { # COMMAND...
     setsid --wait sh -c '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec nice -n 19 "$@"' sh "$@"
 }
 
+set_up() { # LEVEL...
+    local level
+    for level; do compose/setup "$level" || return; done
+}
+
 # As the plugin `docker compose`, for this run alone. It has to follow `compose/setup e2e`, which installs Debian's
 # Compose only where there is no other.
 install_newest_compose() {
@@ -99,13 +104,13 @@ install_newest_compose() {
         docker compose version
 }
 
-# Sets up a clone of the last commit, with the newest Python that setup.cfg names.
+# Sets up a clone of the last commit, with the newest Python that setup.cfg names, and compiles its unit tests.
 clone_for_newest_python() { # FOLDER
     local version
     version=$(sed -n 's/.*Python :: \(3\.[0-9]*\)$/\1/p' setup.cfg | tail -n 1)
-    micromamba create --yes --quiet --prefix "$work/python" --channel conda-forge "python=$version" &&
-        git clone --quiet . "$1" &&
-        PYTHON=$work/python/bin/python make -C "$1" setup
+    when_idle micromamba create --yes --quiet --prefix "$work/python" --channel conda-forge "python=$version" &&
+        when_idle git clone --quiet . "$1" &&
+        PYTHON=$work/python/bin/python when_idle make -C "$1" unit T='--collect-only -qq'
 }
 
 # --- What has changed --------------------------------------------------------------------------------------------------
