@@ -41,4 +41,6 @@ def test_events_are_literals():
 
 def test_each_command_of_rosterctl_is_listed():
     page = commands.page()
-    assert not [name for name in app.commands if f"### rosterctl {name}" not in page and f"| `{name}" not in page]
+    for name in app.commands:
+        program = "rosterd" if name in commands.BALANCER_COMMANDS else "rosterctl"
+        assert f"### {program} {name}" in page or f"| `{name}" in page
