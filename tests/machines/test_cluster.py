@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.machines.cluster import answers, newer, outage, stopwatch, traffic, until
+from tests.machines.cluster import answers, newer, outage, servers_at, stopwatch, traffic, until
 from tests.machines.conftest import Served
 from tests.machines.machine import Machine
 
@@ -171,17 +171,18 @@ def test_second_run_of_the_set_up_commands_changes_nothing(served: Served) -> No
 
 def test_gossip_key_is_replaced_on_all_machines_without_a_failed_request(served: Served) -> None:
     """A web node that was off joins again with a new token; the others keep the key over a restart."""
-    balancer, (web, off) = served.balancer, served.webs
+    balancer, (off, web) = served.balancer, served.webs
     off.shut_down()
     with traffic(served.cluster, balancer):
         with stopwatch("new gossip key"):
             output = balancer.succeed("rosterd keys rotate")
         assert "is used by 2 members" in output
-        assert "web2 is away and has the old key" in output
+        assert "web1 is away and has the old key" in output
         off.boot()
         refused = off.run(served.line)
         assert (refused.code, "if the gossip key was changed" in refused.output) == (1, True), refused.output
         assert "joins again" in off.succeed(served.join_line())
+        assert servers_at(balancer, off) == {"web1"}
         served.until_all_answer()
         web.succeed("systemctl restart rosterd-agent")
         served.until_all_answer()
