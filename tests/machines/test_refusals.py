@@ -32,7 +32,7 @@ def state_of(machine: Machine) -> str:
     """Return the files and units that a join would change."""
     units = "rosterd rosterd-agent haproxy serf"
     return machine.run(
-        "find /etc/rosterd* /var/lib/rosterd-node /etc/systemd -exec stat -c '%A %U %G %s %N' {} +;"
+        "find /etc/rosterd* /var/lib/rosterd-node /etc/systemd -exec stat -c '%A %U %G %s %N' {} + | sort;"
         f"systemctl is-active {units}; systemctl is-enabled {units}"
     ).output
 
