@@ -8,6 +8,7 @@ from typing import Final
 
 from rosterd.api import wording
 from rosterd.api.problems import kinds
+from rosterd.api.problems.hosts import of_serving_missing_nodes
 from rosterd.api.problems.kinds import Problem
 from rosterd.escaping import first_few
 from rosterd.notify.endings import MAX_NAMED, ending_of, is_about_servers
@@ -16,12 +17,13 @@ from rosterd.notify.incidents import MAX_NAMES, Finding, Incidents, Key, Observa
 
 _SYMPTOMS: Final = (kinds.DOWN, kinds.DEGRADED, kinds.GUARD, kinds.NO_GOSSIP)
 _HIDING_OTHERS: Final = (kinds.HAPROXY, kinds.NOT_READY)
+_GUARD: Final[Key] = (kinds.GUARD.word, "")
 MAX_LINES: Final = 3
 
 
 def observation_of(seen: Evidence, known: Incidents, elapsed_s: float, time_of_day: float) -> Observation:
     """Return the present problems, and what has become of the announced ones that have vanished."""
-    findings = findings_in(seen)
+    findings = _with_serving_machines(findings_in(seen), seen, known)
     vanished = {key: each for key, each in known.by_key.items() if each.announced and key not in findings}
     endings = {key: ending_of(replace(each.latest.finding, names=each.names), seen) for key, each in vanished.items()}
     return Observation(
@@ -44,6 +46,19 @@ def findings_in(seen: Evidence) -> dict[Key, Finding]:
     return {key: _with_service(_finding(lines), seen) for key, lines in by_key.items()}
 
 
+def _with_serving_machines(findings: dict[Key, Finding], seen: Evidence, known: Incidents) -> dict[Key, Finding]:
+    """Add the missing machines that still serve, unless an alert on this balancer's own gossip covers them."""
+    machines = [_finding([each]) for each in of_serving_missing_nodes(seen.status) if each.fails_check]
+    guard = known.by_key.get(_GUARD)
+    if guard is not None and guard.announced:
+        if _GUARD in findings and seen.status["agent"]["health_score"]:
+            covered = tuple(each.subject for each in machines)
+            return findings | {_GUARD: replace(findings[_GUARD], names=covered)}
+        # After a repair the covered machines return one by one, so their time counts from now.
+        machines = [replace(each, is_lost_machine=each.subject not in guard.names) for each in machines]
+    return findings | {each.key: each for each in machines}
+
+
 def _is_muted(key: Key, seen: Evidence) -> bool:
     kind, subject = key
     return is_about_servers(kind) and subject in seen.closed
@@ -62,7 +77,7 @@ def _finding(lines: Sequence[Problem]) -> Finding:
         remedy=worst.remedy,
         is_symptom=worst.kind in _SYMPTOMS,
         headline=worst.kind.health[0].format(subject=worst.subject, detail=worst.detail) if worst.kind.health else "",
-        is_lost_machine=worst.kind == kinds.MISSING,
+        is_lost_machine=worst.kind in (kinds.MISSING, kinds.MISSING_BUT_SERVING),
         is_about_messages=worst.kind == kinds.MESSAGE_WAITS,
         names=tuple(name for each in lines for name in each.names)[:MAX_NAMES],
     )

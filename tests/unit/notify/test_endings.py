@@ -50,11 +50,11 @@ def evidence(scene):
     return seen
 
 
-def news_of(*scenes):
-    """Yield the notices of each message with its situation. Each scene lasts five minutes."""
+def news_of(*scenes, polls=15):
+    """Yield the notices of each message with its situation. Each scene lasts for some `polls` of 20 s."""
     incidents = Incidents()
     for seen in map(evidence, scenes):
-        for _ in range(15):
+        for _ in range(polls):
             incidents, news = advance(incidents, observation_of(seen, incidents, 20, 0), 60)
             if news:
                 yield news, situation_of(seen)
@@ -244,6 +244,24 @@ def test_forgotten_manual_state_is_sent_once():
     assert outbox.notices == (), "a receiver that was away gets no outdated reminder"
 
 
-def test_blocked_gossip_is_one_alert_although_machines_fail_one_by_one():
-    scenes = silent("web1", guard="score 7"), silent("web1", "web2", guard="score 7"), {}
-    assert [each.level for each in messages(*scenes)] == ["warning", WELL]
+def cut_off(*nodes):
+    return {**silent(*nodes, guard="score 7"), "agent": {"health_score": 7}}
+
+
+def test_blocked_gossip_is_one_alert_although_machines_fail_and_return_one_by_one():
+    scenes = *[cut_off("web1")] * 5, *[cut_off("web1", "web2")] * 5, silent("web2"), *[alive("web1", "web2")] * 9
+    assert [message_of("lb", *each).level for each in news_of(*scenes, polls=1)] == ["warning", WELL]
+
+
+@pytest.mark.parametrize(
+    "scenes",
+    [
+        [silent("web1")],
+        [*[cut_off()] * 3, cut_off("web1")],
+        [*[cut_off()] * 5, {}, *[silent("web1")] * 3],
+        [*[{"guard": "5 of 7 failed"}] * 5, silent("web1", guard="6 of 7") | {"agent": {"health_score": 0}}],
+    ],
+    ids=["alone", "with the guard", "with the guard's end", "after a scale-in"],
+)
+def test_missing_machine_is_told_no_later_because_it_serves(scenes):
+    assert ("missing", "web1") in [each.finding.key for news, _ in news_of(*scenes, polls=1) for each in news]

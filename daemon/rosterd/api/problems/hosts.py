@@ -27,11 +27,18 @@ def of_hosts(status: schema.Facts) -> Iterator[Problem]:
 
 
 def of_missing_nodes(status: schema.Facts) -> Iterator[Problem]:
-    silent = status.get("silent_nodes")
+    serving = {each.subject: each for each in of_serving_missing_nodes(status)}
     for row in status.get("missing_nodes", ()):
-        if not (silent and row.get("serves")) or row["refuses"]:
+        if row["node"] not in serving:
             yield _lost(row)
         elif not status["guard"]:  # else the guard's problem tells of it
+            yield serving[row["node"]]
+
+
+def of_serving_missing_nodes(status: schema.Facts) -> Iterator[Problem]:
+    silent = status.get("silent_nodes")
+    for row in status.get("missing_nodes", ()):
+        if silent and row.get("serves") and not row["refuses"]:
             text = f"gossip does not reach {row['node']} at {row['address']}, which still serves for now"
             kind = kinds.MISSING_BUT_SERVING if row["warning"] else kinds.LONG_MISSING
             yield Problem(kind, row["node"], f"{text}: {restore_gossip(silent)}")
