@@ -14,10 +14,12 @@ import pytest
 
 from rosterd.cli.cluster import AgentAccess
 from rosterd.cli.cluster import Cluster as AgentCluster
+from rosterd.cli.rolling.lost_states import LostStates
 from rosterd.cli.rolling.roll import Roll, carry_out
 from rosterd.errors import DaemonUnreachable, RollStopped
 from rosterd.model.member import ServerUse
 from rosterd.serf import roll_lock
+from rosterd.serf.node_names import Node
 from rosterd.serf.server_use_query import answer_of
 from testbed.serf_fake import FakeAgent, FakeMember
 
@@ -94,15 +96,45 @@ async def test_only_the_node_with_the_failed_command_stays_drained(cluster: Clus
     assert "web3 ended" not in str(stopped.value)
 
 
-async def test_node_that_keeps_its_name_gets_its_lost_state_again(cluster: Cluster, tmp_path: Path) -> None:
+@pytest.mark.parametrize("restarts", [True, False])
+async def test_node_that_keeps_its_name_gets_only_a_lost_state_again(
+    *, restarts: bool, cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    seen_away, see = asyncio.Event(), LostStates.see
+
+    def see_and_tell(states: LostStates, node: Node) -> None:
+        see(states, node)
+        if not node.is_alive:
+            seen_away.set()
+
+    monkeypatch.setattr(LostStates, "see", see_and_tell)
     cluster.serf.set_tags("web1", {"role": "backend", "state": "maint"})
-    restart = tmp_path / "web1"
-    os.mkfifo(restart)
-    rolling = asyncio.create_task(cluster.roll(["sh", "-c", f"test {{}} != web1 || cat {restart}"], at_most=3))
-    with await asyncio.to_thread(restart.open, "wb"):
-        cluster.serf.set_tags("web1", {"role": "backend"})
+    command = tmp_path / "web1"
+    os.mkfifo(command)
+    rolling = asyncio.create_task(cluster.roll(["sh", "-c", f"test {{}} != web1 || cat {command}"], at_most=3))
+    with await asyncio.to_thread(command.open, "wb"):
+        if restarts:
+            cluster.serf.begin_to_leave("web1")
+            await asyncio.wait_for(seen_away.wait(), 20)
+        cluster.serf.put(FakeMember("web1", tags={"role": "backend"}))
     await rolling
-    assert cluster.drained == ["web1"]
+    assert cluster.drained == (["web1"] if restarts else [])
+
+
+@pytest.mark.parametrize(
+    ("sights", "is_lost"),
+    [
+        (["web1 left maint", "web1 alive ready", "web1 alive ready"], True),
+        (["web1-2 alive ready"], True),
+        (["web1 alive ready", "web1 left ready", "web1 alive ready"], False),
+        (["web1 failed maint", "web1 alive maint", "web1 alive ready"], False),
+    ],
+)
+def test_state_that_ends_before_or_after_a_restart_is_not_lost(sights: list[str], *, is_lost: bool) -> None:
+    states = LostStates(Node("web1", "web1", "alive", "maint", {"shop": "maint"}))
+    for name, status, state in map(str.split, sights):
+        states.see(Node(name, "web1", status, state, {} if state == "ready" else {"shop": state}))
+    assert states.lost == ({"web1", "web1/shop"} if is_lost else set())
 
 
 async def test_command_that_does_not_exist_changes_nothing(cluster: Cluster, tmp_path: Path) -> None:

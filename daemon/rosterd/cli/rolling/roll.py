@@ -33,6 +33,7 @@ from typing import TYPE_CHECKING
 
 from rosterd.api.node_states import too_few_left
 from rosterd.cli.cluster import AgentAccess, Cluster, announce_act, cluster_for, node_errors, status_and_members
+from rosterd.cli.rolling.lost_states import LostStates, watching_states
 from rosterd.cli.rolling.watch import Watch, watch_in
 from rosterd.errors import DaemonUnreachable, NodeError, NodeUnknown, NodeUnmoved, RollStopped, RosterdError
 from rosterd.members.validation import parse_member, parse_status
@@ -41,6 +42,7 @@ from rosterd.serf.node_names import Node
 from rosterd.serf.roll_lock import refuse_other_roll, roll_lock
 from rosterd.serf.rpc import members
 from rosterd.serf.state_change import ChangeTimeouts
+from rosterd_node import advice
 from rosterd_node.node_update import NodeUpdate, WorseError
 from rosterd_node.verdicts import INTERVAL_S, WaitError, has_no_service
 
@@ -222,11 +224,14 @@ class _Batch:
     async def update(self, name: str) -> str:
         """Run the command and wait for a health check; return why that failed."""
         roll, cluster = self._roll, self._cluster
-        if failure := await _run(roll, name):
-            return f"{failure}; it stays drained, until `rosterd ready {name}`" if name in self.ours else failure
-        self._updated_at.append(since := time.monotonic())
         try:
-            await _restore_states(self._before[name], roll, cluster)
+            async with watching_states(self._before[name], cluster) as states:
+                if failure := await _run(roll, name):
+                    stays = f"; it stays drained, until `rosterd ready {name}`"
+                    return failure + stays if name in self.ours else failure
+                self._updated_at.append(since := time.monotonic())
+                (now,) = await cluster.joined([states.before.node], roll.wait_s)
+            await _restore_states(states, now, cluster)
             if name in self._served and await _state(name, roll, cluster) != AdminState.MAINT.value:
                 await self.steps.check([name], since)
         except (RosterdError, WaitError) as error:
@@ -252,7 +257,8 @@ class _Batch:
 
     async def _returns(self, name: str) -> bool:
         state = await _state(name, self._roll, self._cluster)
-        if stays := name not in self.ours or name in self._kept or state == AdminState.MAINT.value:
+        stays = name not in self.ours or name in self._kept or state == AdminState.MAINT.value
+        if stays and state != AdminState.READY.value:
             self._cluster.waiter.show(f"{name}: keeps its state {state}, until `rosterd ready {name}`")
         return not stays
 
@@ -265,18 +271,15 @@ async def _state(name: str, roll: Roll, cluster: Cluster) -> str:
     return node.state
 
 
-async def _restore_states(before: Node, roll: Roll, cluster: Cluster) -> None:
-    """Give a node the states that it had before the roll, if the command restarted its agent without them.
-
-    An agent that keeps its name shows no sign of a restart, so every state that is gone counts as lost.
-    """
-    (now,) = await cluster.joined([before.node], roll.wait_s)
-    lost = {f"{now.node}/{key}": state for key, state in before.service_states.items() if key not in now.service_states}
-    if now.shows(AdminState.READY, ()):
-        lost[now.node] = before.state
-    for state in (AdminState.DRAIN, AdminState.MAINT):
-        for path in (path for path, word in lost.items() if word == state.value):
+async def _restore_states(states: LostStates, now: Node, cluster: Cluster) -> None:
+    """Give a node the states that it had before the roll, if the command restarted its agent without them."""
+    states.see(now)
+    for path, state in states.gone_in(now).items():
+        if path in states.lost:
             await cluster.set_state([path], state, TIMEOUTS)
+        else:
+            remedy = f"if nobody has ended it, run `{advice.rosterd(state.value, path)}`"
+            cluster.waiter.show(f"warning: {path} no longer has its state {state.value}: {remedy}")
 
 
 async def _end_drain(roll: Roll, cluster: Cluster, names: Sequence[str]) -> None:
