@@ -9,6 +9,7 @@ import os
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
+from dataclasses import replace
 from itertools import count
 from pathlib import Path
 
@@ -16,7 +17,7 @@ import pytest
 
 from rosterd.errors import KeysError
 from rosterd.serf.keys import Keyring, KeyTable, key_rotation
-from rosterd.serf.missing_search import FILE
+from rosterd.serf.missing_search import FILE, restarted_file
 from testbed import forked_rosterd
 from testbed.balancer import Balancer, until
 from testbed.loopback import free_address
@@ -169,10 +170,17 @@ def test_machine_that_only_the_status_remembers_stops_the_rotation(tmp_path: Pat
             until(lambda: alive_in(balancer.agent) == 2, "two members")
             web.kill()
             until(stored.exists, "the machine to be missing")
+            record = json.loads(stored.read_text(encoding="utf-8"))
+
+            with replace(web, name="web1-next") as successor:
+                until(restarted_file(tmp_path).read, "the daemon to see the next agent")
+                successor.leave()
+            until(lambda: balancer.agent.command("members", "-status=left"), "the leave")
+            assert "web1 is away" in rotate("--dry-run").stdout, "its killed agent no longer counts"
+
             balancer.daemon.end()
             balancer.agent.kill()
             balancer.agent.start()
-            record = json.loads(stored.read_text(encoding="utf-8"))
             record["machines"][0]["since"] -= 7200
             stored.write_text(json.dumps(record), encoding="utf-8")
             balancer.daemon.start()

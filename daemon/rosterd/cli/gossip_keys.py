@@ -18,7 +18,7 @@ from rosterd.errors import KeysError
 from rosterd.members.missing import Machine
 from rosterd.paths import KEYRING
 from rosterd.serf.keys import Keyring, KeyRotation, KeyTable, digest_of, key_rotation, pending_key
-from rosterd.serf.missing_search import machines_file
+from rosterd.serf.missing_search import machines_file, restarted_file
 from rosterd.settings import Settings, load
 
 Show = Callable[[Any], None]
@@ -98,16 +98,17 @@ def _members(
     settings_file: Path | None, within_s: float, without: Collection[str]
 ) -> AbstractAsyncContextManager[KeyRotation]:
     settings = load(settings_file)
-    return key_rotation(settings.serf.host_port, settings.serf.plain_auth_key, within_s, without, _missing(settings))
+    serf, (missing, restarted) = settings.serf, _remembered(settings)
+    return key_rotation(serf.host_port, serf.plain_auth_key, within_s, {*without, *restarted}, missing)
 
 
-def _missing(settings: Settings) -> list[Machine]:
-    """Return the missing machines from the daemon's file, so that they count while the daemon is stopped too."""
+def _remembered(settings: Settings) -> tuple[list[Machine], Collection[str]]:
+    """Return the missing machines and the restarted members from the daemon's file, since it may be stopped."""
     if not settings.policy.stable_addresses:  # the daemon then keeps no such file up to date
-        return []
+        return [], ()
     file = machines_file(settings.proxy.state_dir)
     try:
-        return file.read() or []
+        return file.read() or [], restarted_file(settings.proxy.state_dir).read() or ()
     except PermissionError:
         raise KeysError(f"{file.path}, which lists the missing machines, may not be read: run this as root") from None
     except (OSError, ValueError) as error:

@@ -11,7 +11,7 @@ Times are Unix time, since they are stored.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Final, NamedTuple
@@ -77,9 +77,10 @@ class _Attempts(NamedTuple):
 
 
 class MissingMachines:
-    """`machines` has the missing machines by their gossip endpoints."""
+    """`machines` has the missing machines by their gossip endpoints, and `restarted` the `restarted_members`."""
 
-    def __init__(self, stored: Iterable[Machine] = ()) -> None:
+    def __init__(self, stored: Iterable[Machine] = (), restarted: frozenset[str] = frozenset()) -> None:
+        self.restarted = restarted
         self.machines = {machine.endpoint: machine for machine in stored}
         self._snapshot: Snapshot | None = None
         self._attempts: dict[Endpoint, _Attempts] = {}
@@ -90,6 +91,7 @@ class MissingMachines:
         self.machines = {key: each for key, each in self.machines.items() if now < each.since + REMEMBERED_S}
         if snapshot is before:
             return
+        self.restarted = restarted_members(snapshot.records, self.restarted)
         failures = _new_failures(before, snapshot)
         if not failures and not self.machines:
             return
@@ -184,6 +186,26 @@ def still_missing(stored: Iterable[Machine], records: Iterable[MemberRecord], no
     """Return the stored machines that the status names, without those that are alive among these members."""
     alive = _Members(record for record in records if record.status == b"alive")
     return [machine for machine in stored if machine.is_shown(now) and not alive.has(machine)]
+
+
+def restarted_members(records: Collection[MemberRecord], known: Collection[str]) -> frozenset[str]:
+    """Return the failed members whose node has run a later agent at their endpoint; `known` is the last result.
+
+    Once that agent has left, Serf's list does not show which of the two came first. A member with the exact name of
+    its node is left out, since it may return and fail again while the daemon is stopped.
+    """
+    failed = [each for each in records if each.status == b"failed" and each.name != _node_of(each)]
+    if not failed:
+        return frozenset()
+    addresses = {each.address[-4:] for each in failed}  # IPv4 has two forms
+    nearby = (each for each in records if each.address[-4:] in addresses)
+    alive = {_place_of(each) for each in nearby if each.status == b"alive" and not each.is_listed}
+    places = {each.name.decode(errors="replace"): _place_of(each) for each in failed if not each.is_listed}
+    return frozenset(name for name, place in places.items() if name in known or place in alive)
+
+
+def _place_of(record: MemberRecord) -> tuple[bytes, bytes, int]:
+    return _node_of(record), record.address.removeprefix(_MAPPED), record.port
 
 
 class _Members:

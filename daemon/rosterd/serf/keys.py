@@ -158,7 +158,7 @@ async def key_rotation(
 ) -> AsyncIterator[KeyRotation]:
     """Connect to the agent whose RPC is at `address`; its members have `within_s` seconds for each step.
 
-    `without` names failed nodes that a rotation may cut off. `missing` are the machines that the daemon remembers.
+    `without` names failed nodes or members that do not count. `missing` are the machines that the daemon remembers.
 
     Raises:
         SerfUnreachable, SerfAuthRefused, SerfRefused, SerfOutOfStep: the local agent fails, also within the context.
@@ -301,7 +301,8 @@ def away(nodes: Iterable[Node]) -> tuple[str, ...]:
 
 def failed(nodes: Collection[Node], without: Collection[str]) -> tuple[str, ...]:
     """Return the nodes that are away and have not left, except those in `without`."""
-    silent = {node.node for node in nodes if node.status == "failed" and not {node.node, node.name} & {*without}}
+    excused = set(without)
+    silent = {node.node for node in nodes if node.status == "failed" and not {node.node, node.name} & excused}
     return tuple(name for name in away(nodes) if name in silent)
 
 

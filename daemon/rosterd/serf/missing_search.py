@@ -58,9 +58,11 @@ class MissingSearch:
         self._latest = latest
         self._show = show
         self._file = machines_file(state_dir)
+        self._restarted_file = restarted_file(state_dir)
         self._missing = MissingMachines()
         self._dialling: set[Endpoint] = set()
         self._stored: list[Machine] = []
+        self._stored_restarted: frozenset[str] = frozenset()
         self._shown: tuple[MissingNode, ...] = ()
         self._file_error = ""
         self._storing = asyncio.Lock()
@@ -70,9 +72,10 @@ class MissingSearch:
         try:
             stored = await asyncio.to_thread(self._file.read)
             self._stored = stored or []
+            self._stored_restarted = await asyncio.to_thread(self._restarted_file.read) or frozenset()
         except (OSError, ValueError) as error:
             self._log_file_error(error)
-        self._missing = MissingMachines(self._stored)
+        self._missing = MissingMachines(self._stored, self._stored_restarted)
         async with asyncio.TaskGroup() as dials:
             while True:
                 if (snapshot := self._latest()) is not None:
@@ -131,15 +134,16 @@ class MissingSearch:
 
     async def _store(self) -> None:
         async with self._storing:
-            machines = list(self._missing.machines.values())
-            if machines == self._stored:
+            machines, restarted = list(self._missing.machines.values()), self._missing.restarted
+            if machines == self._stored and restarted == self._stored_restarted:
                 return
+            fields = {"machines": [_row_of(each) for each in machines], "restarted": sorted(restarted)}
             try:
-                await asyncio.to_thread(self._file.write, {"machines": [_row_of(each) for each in machines]})
+                await asyncio.to_thread(self._file.write, fields)
             except (OSError, ValueError) as error:
                 self._log_file_error(error)
             else:
-                self._stored, self._file_error = machines, ""
+                self._stored, self._stored_restarted, self._file_error = machines, restarted, ""
 
     def _log_file_error(self, error: Exception) -> None:
         if str(error) != self._file_error:
@@ -150,6 +154,11 @@ class MissingSearch:
 
 def machines_file(state_dir: Path) -> StoredJson[list[Machine]]:
     return StoredJson(state_dir / FILE, _machines_in)
+
+
+def restarted_file(state_dir: Path) -> StoredJson[frozenset[str]]:
+    """Return a reader of the restarted members in the same file."""
+    return StoredJson(state_dir / FILE, lambda stored: frozenset(map(str, stored.get("restarted", ()))))
 
 
 def _row_of(machine: Machine) -> dict[str, object]:

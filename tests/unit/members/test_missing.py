@@ -136,3 +136,17 @@ def test_docker_host_with_a_balancer_is_shown_once():
     balancer = record("h-1", "10.0.0.2", "failed", role="balancer", node="h")._replace(port=7947)
     missing = after([agent, balancer])
     assert (dialled(missing), len(missing.shown(100.0, 0.0))) == (["h", "h"], 1)
+
+
+@pytest.mark.parametrize(
+    ("lists", "restarted"),
+    [
+        ([[web2("failed"), web2(name="b")], [web2("failed"), web2("left", "b")], [web2("failed")]], {"web2-a"}),
+        ([[web2("failed"), web2(name="b")], [web2("failed"), web2("failed", "b")]], {"web2-a"}),
+        ([[web2("left"), web2(name="b")], [web2("left"), web2("failed", "b")]], set()),
+        ([[web2("failed"), web2(name="b")], [web2()], [web2("failed")]], set()),
+        ([[web2("failed"), web2(name="clone", address="10.0.0.9")]], set()),
+    ],
+)
+def test_failed_member_is_restarted_only_if_a_later_agent_was_seen_in_its_place(lists, restarted):
+    assert after(*lists).restarted == restarted
