@@ -114,6 +114,7 @@ SCENES: dict[str, Json] = {
     "kept": site("held", server("held-1", kept="failed", kept_for_s=30.0)),
     "manual": site("manual", UP, server("set-1", state="drain", manual_state="drain")),
     "displaced": {"displaced": [{"service": "nodes", "server": "a", "by": "b"}]},
+    "not admitted": {"declaration_errors": [{"service": "a", "members": ["e"], "reason": "env", "not_admitted": True}]},
     "declaration": {"declaration_errors": [{"service": "blog", "members": ["c", "d"], "reason": "host is taken"}]},
     "unused tag": {"unused_tags": [{"tag": "prot", "members": ["e"], "members_total": 1, "reason": "prot is unused"}]},
     "barred": {"barred": [{"service": "nodes", "server": "f", "reason": "on loopback"}]},

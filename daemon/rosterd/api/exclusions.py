@@ -55,9 +55,15 @@ def quarantined_answer(decision: Decision) -> list[schema.Quarantined]:
 
 
 def declaration_errors_answer(report: Report) -> list[schema.DeclarationError]:
+    faults_first = sorted(report.service_table.errors, key=lambda each: each.is_not_admitted)
     return [
-        {"service": each.service, "members": list(each.members[:MAX_NAMES]), "reason": each.text}
-        for each in report.service_table.errors[:MAX_ERRORS]
+        {
+            "service": each.service,
+            "members": list(each.members[:MAX_NAMES]),
+            "reason": each.text,
+            "not_admitted": each.is_not_admitted,
+        }
+        for each in faults_first[:MAX_ERRORS]
     ]
 
 

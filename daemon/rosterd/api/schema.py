@@ -417,6 +417,8 @@ class DeclarationError(TypedDict):
     """Their names; at most 20."""
     reason: str
     """The cause and the remedy."""
+    not_admitted: bool
+    """True if `declared.match` keeps them out, which is only a note."""
 
 
 class UnusedTag(TypedDict):

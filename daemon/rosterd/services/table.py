@@ -39,6 +39,10 @@ class ServiceError:
     setting: str = "declared.hosts"
 
     @property
+    def is_not_admitted(self) -> bool:
+        return self.setting == "declared.match"
+
+    @property
     def text(self) -> str:
         return f"{self.reason}: {self.remedy}" if self.remedy else self.reason
 

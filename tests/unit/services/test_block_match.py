@@ -3,7 +3,9 @@
 import pytest
 from pydantic import ValidationError
 
+from rosterd.api.exclusions import declaration_errors_answer
 from rosterd.api.explain import explanation
+from rosterd.api.problems.servers import of_tags
 from rosterd.settings import Settings
 from tests.simulation.laws import declared_hosts, serving
 from tests.simulation.manner import Manner
@@ -44,6 +46,8 @@ async def test_other_member_neither_declares_nor_serves_until_it_has_the_tag(fle
     (failed,) = (each for each in explanation(balancer.loop.report(), "web-2")["stages"] if not each["holds"])
     assert failed["setting"] == "declared.match"
     assert "env=production" in failed["text"]
+    problems = of_tags({"declaration_errors": declaration_errors_answer(balancer.loop.report())})
+    assert [each.fails_check for each in problems] == ([False] if "hosts" in tags else [])
     assert "web-2" in serving(await join(fleet, 2, env="production"))
 
 

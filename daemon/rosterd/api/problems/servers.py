@@ -105,7 +105,8 @@ def of_tags(status: schema.Facts) -> Iterator[Problem]:
     for error in status.get("declaration_errors", ()):
         first = error["members"][0]
         text = f"{first_few(error['members'], 1)}: {error['reason']}"
-        yield Problem(kinds.DECLARATION, error["service"], text, node=first, detail=text, names=tuple(error["members"]))
+        kind = kinds.NOT_ADMITTED if error.get("not_admitted") else kinds.DECLARATION
+        yield Problem(kind, error["service"], text, node=first, detail=text, names=tuple(error["members"]))
     for unused in status.get("unused_tags", ()):
         first = unused["members"][0]
         text = f"{first_few(unused['members'], 1, unused['members_total'])}: {unused['reason']}"
