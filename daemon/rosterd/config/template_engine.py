@@ -36,6 +36,7 @@ from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Balancer, Server
 
 _OBJECT = re.compile(r"'(?:\w+\.)*(\w+) object'")
+_MISSING_KEY = re.compile(r"'dict object' has no attribute '(.+)'")
 _OPEN = frozenset({AdminState, Balancer, CheckView, IPv4Address, IPv6Address, ProxyView, Route, Server, ServiceView})
 """Types without a way to Python itself: their attributes are read without the sandbox's slower checks."""
 
@@ -128,7 +129,7 @@ def generated(template: Template, variables: Variables, max_text: int, kind: typ
     except (JinjaError, TypeError, ValueError, ArithmeticError, LookupError, AttributeError, RuntimeError) as error:
         # An expression or macro in a template can raise these; the traceback has the line, with the template's path.
         place = place_of(template, error.__traceback__)
-        raise TemplateError(f"{place}: {_OBJECT.sub(_named, str(error))}") from error
+        raise TemplateError(f"{place}: {_OBJECT.sub(_named, str(error))}{_tag_remedy(str(error))}") from error
 
 
 def place_of(template: Template, traceback: TracebackType | None) -> str:
@@ -160,6 +161,14 @@ def _bounded(pieces: Iterable[str], max_text: int) -> Iterator[str]:
         if not piece.isascii():
             piece.encode("utf-8", "surrogateescape")  # or the write fails later, without the template's name
         yield piece
+
+
+def _tag_remedy(message: str) -> str:
+    """Return the remedy for a missing key, which usually is one of `server.tags`; empty for any other error."""
+    if not (found := _MISSING_KEY.fullmatch(message)):
+        return ""
+    example = f'tags = {{ "{found[1]}" = "[a-z0-9-]+" }}'
+    return f"; if that is a tag of members, name it in services.tags with a pattern for its values, as in {example}"
 
 
 def _named(match: re.Match[str]) -> str:

@@ -56,6 +56,7 @@ def test_blocks_see_variables_macros_and_files_of_the_user(tmp_path):
         (EXTENDS + "{% if tls %}\n" + block("frontend", "x") + "{% endif %}", "3: block 'frontend' ignores the cond"),
         (extending(server_options="backup\n# why\nmaxconn 5"), "4: a # comment would hide"),
         (extending(frontend="{{ service.name }}"), "3: 'service' is undefined"),
+        (extending(server_options="{{ server.tags.zone }}"), "3: dict has no attribute 'zone'; if that is a tag"),
         (extending(server_options="{{ server.nmae }}"), "3: server has no attribute 'nmae'"),
         (extending(backend="{{ ms('soon') }}"), "3: "),
         (extending(backend="{% if %}"), "3: Expected an expression"),

@@ -7,7 +7,7 @@ import pytest
 from rosterd.config.static.daemon_lines import needs_of_daemon, without_daemon_lines
 from rosterd.config.static.folders import with_plain_paths
 from rosterd.config.static.process import process_warnings
-from rosterd.config.static.servers import with_full_weights, with_manual_states
+from rosterd.config.static.servers import servers_without_traffic, with_full_weights, with_manual_states
 from rosterd.config.template_variables import SAMPLES
 from rosterd.model import AdminState, Backend, RunningServer
 from rosterd.settings import ProxySettings, ServiceSettings
@@ -97,3 +97,9 @@ def test_weights_are_those_that_haproxy_runs(slow_start_s, expected):
 def test_what_the_unit_has_provided_is_named(lines, named):
     (warning,) = process_warnings(f"global\n{lines}\n")
     assert named in warning
+
+
+@pytest.mark.parametrize(("options", "state"), [("weight 0", "drained"), ("weight 0 disabled", "disabled")])
+def test_server_without_traffic_is_called_what_its_line_shows(options, state):
+    (warning,) = servers_without_traffic(f"backend b\nserver a a:80 {options}")
+    assert f"b/a is {state}" in warning

@@ -66,7 +66,8 @@ def servers_without_traffic(text: str) -> Iterator[str]:
         if proxy.value_of(line, "weight") == "0":
             remedies.append("replace `weight 0`")
         if remedies and line.words[0] == "server":
-            state = "in maintenance" if _state_of(proxy, line) is AdminState.MAINT else "drained"
+            # A drain with sticky cookies also writes `disabled`, so that word does not mean maintenance.
+            state = "disabled" if _state_of(proxy, line) is AdminState.MAINT else "drained"
             yield f"{proxy.name}/{name} is {state}, and stays so: to use it, {' and '.join(remedies)}"
 
 
