@@ -123,6 +123,11 @@ class Host:
         """Run a command of Docker that must succeed, and return its output."""
         return run("docker", f"--host={self.url}", *arguments)
 
+    def container_logs(self) -> str:
+        """Return the last lines of each container, for the message of a failure."""
+        names = "$(docker ps --all --format {{.Names}})"
+        return self.attempt(f'for name in {names}; do echo "--- $name"; docker logs --tail 40 $name 2>&1; done').stdout
+
     def install(self, name: str, command: str) -> None:
         """Give the host's scripts a program that runs this command."""
         program = self.folder / "bin" / name

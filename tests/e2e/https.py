@@ -30,7 +30,7 @@ def certificate_authority(lab: Lab, folder: Path) -> Iterator[str]:
     (folder / "pebble.json").write_text(json.dumps({"pebble": options}))
     environ = os.environ | {"PEBBLE_VA_ALWAYS_VALID": "1", "PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0"}
     command = (*lab.stranger.inside, "pebble", f"-config={folder}/pebble.json")
-    with subprocess.Popen(command, env=environ, stdout=subprocess.DEVNULL) as pebble:
+    with subprocess.Popen(command, env=environ) as pebble:  # pytest shows its log if the test fails
         try:
             directory = f"https://{lab.stranger.address}:14000/dir"
             yield f'[acme]\nenabled = true\ndirectory = "{directory}"\nca_file = "/etc/rosterd/local/ca.crt"\n'
@@ -48,4 +48,4 @@ def until_certified(lab: Lab, host: Host) -> str:
             return ""
         return next(line for line in response.splitlines() if line.startswith("Serial Number"))
 
-    return until(serial_number, f"HTTPS on {host.name}", every_s=0.5)
+    return until(serial_number, f"HTTPS on {host.name}", details=host.container_logs, every_s=0.5)

@@ -17,16 +17,17 @@ pytestmark = [needs_lab, needs_pebble, pytest.mark.stored_data]
 RELEASE = "d485f113"  # 0.3.0
 
 # The release's code on today's packages: building its images would take minutes.
+# Today's code goes first, since a package of it would hide the release's module of the same name.
 AS_RELEASED = f"""
 mkdir release && git -C {HOME} archive {RELEASE} daemon haproxy | tar -x -C release
 cat >release/Dockerfile <<END
 ARG IMAGE
 FROM \\$IMAGE
+USER root
+RUN rm -r daemon haproxy
 COPY daemon daemon/
 COPY haproxy haproxy/
 COPY haproxy/haproxy.cfg.j2 haproxy/*.toml /etc/rosterd/
-USER root
-RUN find daemon haproxy -name '*.pyc' -delete
 ARG RUN_AS
 USER \\$RUN_AS
 END
