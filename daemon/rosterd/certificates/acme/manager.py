@@ -184,7 +184,8 @@ class AcmeManager:
         problems = await asyncio.gather(*(check(name, self._thumbprint, self._settings.resolvers) for name in names))
         found = dict(zip(names, problems, strict=True))
         for name, problem in found.items():
-            if problem and not self._checks.results.get(name):
+            # A name may have got its certificate during the check.
+            if problem and self._checks.follows(name) and not self._checks.results.get(name):
                 log.info("acme.check_failed", name=name, error=problem)
         return found
 

@@ -55,6 +55,9 @@ class Survey(Generic[T]):
             self.results = {name: each for name, each in self.results.items() if name in self._since}
             self._woken.set()
 
+    def follows(self, name: str) -> bool:
+        return name in self._since
+
     def hurry(self, names: Iterable[str]) -> None:
         """Treat these names as new ones: look at them at once, and often."""
         now = time.monotonic()
