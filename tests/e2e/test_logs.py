@@ -51,7 +51,8 @@ async def collected(cluster: ContainerCluster, name: str = "all.jsonl") -> list[
     """Return the lines of one of the collector's files, which must be JSON; none if the file does not exist yet."""
     reading = ("sh", "-c", '[ ! -e "$0" ] || cat "$0"', f"/var/log/cluster/{name}")
     text = await cluster.run_in(await cluster.only("logs"), *reading)
-    return [json.loads(line) for line in text.splitlines()]
+    *lines, _being_written = text.split("\n")
+    return [json.loads(line) for line in lines]
 
 
 async def write_numbered_lines(cluster: ContainerCluster, container: Container, program: str, number: int) -> None:

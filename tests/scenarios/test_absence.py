@@ -18,11 +18,14 @@ from testbed.balancer import Balancer
 from testbed.loopback import RPC_PORT, free_address
 from testbed.polling import until
 from testbed.serf_agent import SerfAgent
+from testbed.web_server import WebServer
 
 pytestmark = pytest.mark.minutes
 
 KEY, OTHER_KEY = (base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2))
 WITHIN_S = 120.0
+NO_RECONNECTS = {"reconnect_interval": "1h"}
+"""Any agent that remembers a failed member dials it too, and may find it before the daemon does."""
 
 
 def test_node_joins_its_seed_again_and_its_shell_ends_with_the_agent(tmp_path):
@@ -61,9 +64,10 @@ def test_node_joins_its_seed_again_and_its_shell_ends_with_the_agent(tmp_path):
 
 def test_balancer_dials_a_node_that_its_agent_has_forgotten(tmp_path):
     """The node has no seeds, and at first another gossip key. Meanwhile the daemon restarts."""
-    with Balancer(tmp_path, agent_settings={"reconnect_interval": "1h"}, encrypt_key=KEY) as balancer:
+    with Balancer(tmp_path, agent_settings=NO_RECONNECTS, encrypt_key=KEY) as balancer:
         balancer.start()
-        web1, web2, web3 = (balancer.add_web(name=name) for name in ("web1", "web2", "web3"))
+        web1 = balancer.add_web_agent(WebServer.start(free_address()), "web1", **NO_RECONNECTS)
+        web2, web3 = (balancer.add_web(name=name) for name in ("web2", "web3"))
         balancer.wait_served(web1, web2, web3)
 
         def stored():
