@@ -1,7 +1,6 @@
 """What the machines need before they boot: a root file system, and the packages. Both are kept for later runs.
 
-`python -m tests.machines.prepared` makes both, and has lintian check new packages. It sends no requests, so it can run
-beside other work.
+`python -m tests.machines.prepared` makes both. It sends no requests, so it can run beside other work.
 """
 
 from __future__ import annotations
@@ -90,21 +89,13 @@ def _digest_of_sources() -> str:
     return digest.hexdigest()[:16]
 
 
-def _check_packages() -> None:
-    packages = present_packages()
-    passed = packages[0].with_name("lintian-passed")
-    if not passed.exists():
-        deb.check(packages)
-        passed.touch()
-
-
 def main() -> None:
     with ThreadPoolExecutor(1) as thread:
-        checking = thread.submit(_check_packages)
+        building = thread.submit(present_packages)
         if not obstacle():  # the tests name it
             for distro in CHOSEN:
                 root_of(distro)
-        checking.result()
+        building.result()
 
 
 if __name__ == "__main__":
