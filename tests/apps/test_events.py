@@ -40,7 +40,7 @@ def test_no_event_is_worse_than_with_the_control(cluster, report, application):
     assert worse == {}
 
 
-@pytest.mark.parametrize(("killed", "servers"), [(1, 4), (10, 20), (10, 11)])
+@pytest.mark.parametrize(("killed", "servers"), [(1, 4), pytest.param(10, 20, marks=pytest.mark.release), (10, 11)])
 def test_servers_killed_at_once_cost_less_than_with_the_control(cluster, report, killed, servers):
     """The number of lost requests is a limit of the retries, which the table shows. The loss must end."""
     victims = cluster.join(NODE, servers)[:killed]

@@ -26,12 +26,12 @@ COMMITS = sorted(file.stem for file in INTERFACES.glob("*.txt"))
 files of a balancer (freeze_balancer.py)."""
 
 
-def sparing(commits):
-    """Return the parameters of a slow live run, which CI makes only with the last release.
+def sparing(commits, also=None):
+    """Return the parameters of a slow live run, which CI makes only with the last release and with `also`.
 
-    A test of what a release has recorded or stored does not use this: CI runs it for each release.
+    A test of stored files names the oldest release that has them as `also`.
     """
-    return [commit if commit == LAST else pytest.param(commit, marks=pytest.mark.release) for commit in commits]
+    return [commit if commit in (LAST, also) else pytest.param(commit, marks=pytest.mark.release) for commit in commits]
 
 
 RUNTIME_PORT = 9999

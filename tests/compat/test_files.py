@@ -15,7 +15,7 @@ from rosterd.config.template import Part, Template
 from rosterd_node import join_token
 from testbed import forked_rosterd
 from tests.compat import interface
-from tests.compat.releases import FIRST, PRESENT, SECOND, THIRD, TREE, ShippedBalancer, recorded
+from tests.compat.releases import COMMITS, FIRST, PRESENT, SECOND, THIRD, TREE, ShippedBalancer, recorded, sparing
 from tests.support.certificate import Certificate
 
 MEMBERS = [
@@ -23,11 +23,14 @@ MEMBERS = [
     for number, tags in enumerate([{}, {"port": "81"}, {"weight": "7"}, {"state": "drain"}, {"state": "maint"}], 1)
 ]
 
+each_release = pytest.mark.parametrize("commit", sparing(COMMITS, also=FIRST))
+
 
 def test_recorded_interface_is_that_of_the_release(commit, release):
     assert set(release.python(interface.__file__, release.tree).splitlines()) == recorded(commit)
 
 
+@each_release
 def test_examples_of_a_release_pass_the_check(tmp_path, release):
     (tmp_path / "tls").mkdir()
     (tmp_path / "tls" / "site.pem").write_text(Certificate.make(tmp_path, "site.example", "127.0.0.1").bundle)
@@ -44,6 +47,7 @@ def test_examples_of_a_release_pass_the_check(tmp_path, release):
             assert done.returncode == 0, (example.parent.name, done.stderr)
 
 
+@each_release
 def test_tags_give_the_same_servers(tmp_path, release):
     with ShippedBalancer(tmp_path, release) as balancer:
         balancer.daemon.environ["ROSTERD_POLICY__NETWORKS"] = '["192.0.2.0/24"]'
@@ -53,6 +57,7 @@ def test_tags_give_the_same_servers(tmp_path, release):
     assert re.findall("^ +server web.*", new, re.MULTILINE) == servers
 
 
+@each_release
 def test_daemon_starts_from_the_last_good_template_of_the_other_version(tmp_path, commit, release):
     """The template file is broken, so each start can only succeed with the copy that the version before it kept."""
     with ShippedBalancer(tmp_path, release) as balancer:

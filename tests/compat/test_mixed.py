@@ -81,6 +81,7 @@ def test_balancers_of_two_releases_respond_to_each_other(tmp_path_factory, insta
                 each.wait_served(*nodes)
 
 
+@pytest.mark.release  # a live run with 0.3.0
 def test_deploy_goes_on_beside_a_balancer_without_the_switch(tmp_path_factory, installed):
     with (
         ShippedBalancer(tmp_path_factory.mktemp("b"), installed(FOURTH)) as old,

@@ -7,7 +7,9 @@ import pytest
 
 from rosterd_node.declaration import with_protected_mark
 from testbed.authority import authority
-from tests.compat.releases import EIGHTH, FIFTH, FOURTH, NINTH, PRESENT, SEVENTH, SIXTH, TENTH, ShippedBalancer
+from tests.compat.releases import EIGHTH, FIFTH, FOURTH, NINTH, PRESENT, SEVENTH, SIXTH, TENTH, ShippedBalancer, sparing
+
+WITH_STATE = sparing([FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH], also=FOURTH)
 
 OVERRIDES = '[[declared]]\nhosts = ["*.apps.test"]\nresponse_headers = { X-From = "overrides" }\n'
 
@@ -76,7 +78,7 @@ def output_of(release, program):
 
 
 @pytest.mark.parametrize("is_upgrade", [True, False], ids=["upgrade", "rollback"])
-@pytest.mark.parametrize("commit", [FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH])
+@pytest.mark.parametrize("commit", WITH_STATE)
 @pytest.mark.stored_data
 def test_acme_files_and_canary_rollbacks_are_read_whole(tmp_path, commit, release, is_upgrade):
     """They need a CA and failing requests, so each version's own code for these files is run without its daemon."""
@@ -89,7 +91,7 @@ def test_acme_files_and_canary_rollbacks_are_read_whole(tmp_path, commit, releas
     output_of(PRESENT, stores + SPENT_IN_BUDGETS + HAS_SPENT)
 
 
-@pytest.mark.parametrize("commit", [FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH])
+@pytest.mark.parametrize("commit", WITH_STATE)
 @pytest.mark.stored_data
 def test_declared_services_maintenance_and_overrides_outlive_upgrade_and_rollback(tmp_path_factory, release):
     """The members have gone and the override file is broken, so only the stored files can tell what to serve."""

@@ -25,9 +25,10 @@ from tests.e2e.visits import ENGINE_POLL_S, load_of, servers, status, traffic, u
 FOLLOWED_WITHIN_S = 30.0
 
 
+@pytest.mark.release  # the demo scales to eight and to three
 async def test_cluster_is_scaled_up_and_down_without_a_reload(cluster: ContainerCluster) -> None:
     """Each server gets requests, and no request fails while there is a server."""
-    await start_in_order(cluster, BALANCER_FIRST, webapps=4)
+    await start_in_order(cluster, WEB_FIRST, webapps=4)
     pid = await worker_pid(cluster.ports)
     async with traffic(cluster):
         for number in (8, 2):
@@ -57,6 +58,7 @@ async def leftovers(cluster: ContainerCluster) -> list[str]:
     return [*volumes.split(), *networks.split()]
 
 
+@pytest.mark.release  # the demo stops, kills, restarts and pauses a container
 async def test_no_request_fails_when_web_containers_are_stopped_killed_or_restarted(cluster: ContainerCluster) -> None:
     """The only exception is an answer that a killed server has sent in part, which HAProxy cannot request again."""
     await cluster.up("ha", "webapp", webapps=4)
@@ -145,8 +147,12 @@ async def test_program_that_cannot_run_ends_its_container(cluster: ContainerClus
 async def started(shared_cluster: ContainerCluster) -> ContainerCluster:
     """The cluster of the tests below: a balancer, the collector, and at least two web containers."""
     if not await shared_cluster.containers():
-        await start_in_order(shared_cluster, WEB_FIRST, webapps=2)
+        await start_in_order(shared_cluster, BALANCER_FIRST, webapps=2)
     return shared_cluster
+
+
+async def test_containers_pass_their_own_health_checks(started: ContainerCluster) -> None:
+    await ask_until(partial(are_healthy, started), FOLLOWED_WITHIN_S, "every container to be healthy", ENGINE_POLL_S)
 
 
 async def test_containers_have_minimal_privileges(started: ContainerCluster) -> None:
@@ -246,6 +252,7 @@ async def pid_of(cluster: ContainerCluster, container: Container, program: str) 
         return 0
 
 
+@pytest.mark.release  # the demo adds and kills a second balancer
 async def test_two_balancers_serve_the_same_and_one_is_enough(started: ContainerCluster) -> None:
     """The digests in their statuses are equal, also after one balancer was killed and started again."""
     webapps = len(await started.running("webapp"))

@@ -140,6 +140,7 @@ def test_each_ca_keeps_its_certificates_and_only_proven_settings_act(tmp_path, c
         assert (ca.orders, staging.orders) == (1, 1)
 
 
+@pytest.mark.release  # tests/compat/test_state.py has the files, and tests/e2e/test_backup.py an upgrade
 def test_upgrade_from_0_3_0_and_rollback(tmp_path, ca):
     release = install(FOURTH, tmp_path / "release")
     old = release.program

@@ -31,7 +31,9 @@ def revive(balancer: Balancer, web: WebNode) -> WebNode:
     return balancer.add_web_agent(server, web.name)
 
 
-@pytest.mark.parametrize("killed", [NODES // 2, NODES - 1], ids=["half", "all but one"])
+@pytest.mark.parametrize(
+    "killed", [pytest.param(NODES // 2, marks=pytest.mark.release), NODES - 1], ids=["half", "all but one"]
+)
 def test_no_request_fails_when_many_nodes_crash_at_once(tmp_path: Path, killed: int) -> None:
     """Their servers are held, and serve at once when the nodes return. It takes three retries for each of them."""
     with Balancer(tmp_path, {"proxy": {"retries": 3 * killed}}) as balancer:
@@ -73,14 +75,15 @@ def test_all_servers_are_kept_when_all_nodes_crash_at_once(tmp_path: Path) -> No
         assert balancer.daemon.status()["reloads"] == 0
 
 
-def test_no_request_fails_when_fifty_nodes_leave_at_once(tmp_path: Path) -> None:
-    """Serf loses some of the leaves; all servers are removed in the end."""
+@pytest.mark.parametrize("leaving", [10, pytest.param(50, marks=pytest.mark.release)])
+def test_no_request_fails_when_many_nodes_leave_at_once(tmp_path: Path, leaving: int) -> None:
+    """Serf loses some of fifty leaves; all servers are removed in the end."""
     with Balancer(tmp_path, {"policy": {"hold_s": 2.0}}) as balancer:
         balancer.start()
         stays = balancer.add_web()
         with ThreadPoolExecutor(8) as pool:
-            webs = list(pool.map(lambda _: balancer.add_web(), range(50)))
-        balancer.until(lambda: len(balancer.running_names()) == 51, "all of them in HAProxy", 60.0)
+            webs = list(pool.map(lambda _: balancer.add_web(), range(leaving)))
+        balancer.until(lambda: len(balancer.running_names()) == leaving + 1, "all of them in HAProxy", 60.0)
         balancer.wait_converged()
         with balancer.traffic():
             for web in webs:

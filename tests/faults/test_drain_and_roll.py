@@ -157,7 +157,7 @@ def test_idle_connection_of_an_old_worker_can_still_reach_the_node(cluster: Clus
     cluster.run("drain", "web1", "--wait")
 
 
-@pytest.mark.parametrize("reloads", [False, True])
+@pytest.mark.parametrize("reloads", [pytest.param(False, marks=pytest.mark.release), True])
 def test_connections_are_closed_at_the_deadline_only_with_the_option(cluster: Cluster, *, reloads: bool) -> None:
     address = cluster.server().address
     port = free_port(address)
@@ -274,6 +274,19 @@ def test_roll_leaves_a_node_drained_that_an_operator_drains_meanwhile(cluster: C
     go.touch()
     rolling.communicate(timeout=120)
     assert (rolling.returncode, cluster.states()) == (0, {"web2": "drain"})
+
+
+def test_roll_takes_out_as_many_nodes_at_once_as_it_may(cluster: Cluster) -> None:
+    cluster.balancer()
+    cluster.webs(4)
+    command, began, go = cluster.gate()
+    rolling = cluster.spawn("roll", "--at-most", "2", *command)
+    until(lambda: began.exists() and len(began.read_text().split()) >= 2, "two commands")
+    assert cluster.states() == {"web1": "drain", "web2": "drain"}
+    go.touch()
+    rolling.communicate(timeout=120)
+    assert (rolling.returncode, cluster.states()) == (0, {})
+    assert sorted(began.read_text().split()) == ["web1", "web2", "web3", "web4"]
 
 
 def test_repeated_roll_stops_again_at_the_node_that_it_left_drained(cluster: Cluster) -> None:

@@ -43,7 +43,9 @@ def post(balancer: Balancer, path: str) -> int:
         connection.close()
 
 
-@pytest.mark.parametrize("has_peer", [True, False], ids=["with a peer", "last server"])
+@pytest.mark.parametrize(
+    "has_peer", [pytest.param(True, marks=pytest.mark.release), False], ids=["with a peer", "last server"]
+)
 def test_leave_waits_for_a_long_post_across_a_reload(
     balancer: Balancer, machine: NodeMachine, *, has_peer: bool
 ) -> None:

@@ -17,6 +17,8 @@ from demo.waiting import ask_until
 from testbed.load import PATIENT_S, load_in_a_task
 from tests.support.supervised_cluster import supervised_cluster
 
+pytestmark = pytest.mark.release  # test_drain_and_roll.py and tests/scenarios/test_drain.py roll fewer nodes
+
 NODES = 10
 WITHIN_S = 180.0
 ROLL_WITHIN_S = 400.0

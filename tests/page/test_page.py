@@ -445,7 +445,15 @@ class TestAccessibility:
             assert ratios
             assert min(ratios) >= 4.5
 
-    @pytest.mark.parametrize("look", [Look(), Look(dark=True), Look(width=PHONE)], ids=["light", "dark", "phone"])
+    @pytest.mark.parametrize(
+        "look",
+        [
+            pytest.param(Look(), id="light"),
+            # The tests above have the contrast and the width of each look.
+            pytest.param(Look(dark=True), id="dark", marks=pytest.mark.release),
+            pytest.param(Look(width=PHONE), id="phone", marks=pytest.mark.release),
+        ],
+    )
     def test_page_passes_the_accessibility_rules(self, chromium: Browser, stage: Stage, look: Look) -> None:
         """The rules are checked on a page with problems and charts, and on the other pages."""
         stage.status, stage.history = troubled(), [changed(1, "web-1", "ab12.5")]

@@ -218,7 +218,7 @@ def test_service_is_scaled_up_and_down_without_a_reload(tmp_path: Path) -> None:
 # --- manual -----------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("state", ["drain", "maint"])
+@pytest.mark.parametrize("state", ["drain", pytest.param("maint", marks=pytest.mark.release)])
 def test_manual_state_lasts_until_it_is_cleared_manually(balancer: Balancer, web: WebNode, state: str) -> None:
     """It is kept over changes of other servers, a reload and a restart of the daemon, and is shown in the status."""
     mark = balancer.daemon.mark()
