@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Mapping
 from ipaddress import ip_address
 from pathlib import Path
@@ -18,6 +19,9 @@ from rosterd.system.stored_json import StoredJson
 log = structlog.get_logger(__name__)
 
 FILE: Final = "manual-states.json"
+
+_PORT: Final = re.compile(r":[0-9]+$")
+"""After a rollback, 0.9.0 adopts the servers of a range, and stores their whole names."""
 
 _STATES: Final = {each.value: each for each in (AdminState.DRAIN, AdminState.MAINT)}
 
@@ -83,7 +87,7 @@ def _name_fields(name: str, note: ManualNote) -> Mapping[str, object]:
 def _notes_in(stored: Any) -> Mapping[ServerKey, ManualNote]:  # noqa: ANN401  any JSON value
     notes = {}
     for row in stored["servers"]:
-        if not NAME.fullmatch(row["server"]):
+        if not NAME.fullmatch(_PORT.sub("", row["server"])):
             raise ValueError(f"{row['server']!r} is no server's name")
         name = port_name(row["server"], int(row["port"])) if "port" in row else row["server"]
         returned_at = row.get("returned_at")  # 0.9.0 has stored nothing about a return

@@ -179,3 +179,10 @@ def test_damaged_file_is_logged(tmp_path):
     with capture_logs() as logs:
         StoredNotes(tmp_path, ManualNotes())
     assert [line["event"] for line in logs] == ["manual_states.backup_failed"]
+
+
+def test_port_that_an_older_release_has_stored_in_the_name_is_read(tmp_path):
+    row = '{"service": "nodes", "server": "web1:3002", "node": "web1:3002", "address": "10.0.0.1", "state": "drain"}'
+    (tmp_path / FILE).write_text(f'{{"version": 1, "servers": [{row}]}}')
+    StoredNotes(tmp_path, notes := ManualNotes())
+    assert notes.all["nodes", "web1:3002"].state is DRAIN
