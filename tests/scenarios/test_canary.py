@@ -31,7 +31,7 @@ def test_blue_can_stop_while_green_serves(tmp_path: Path) -> None:
         daemon = balancer.daemon
         set_percent(100)
         balancer.start()
-        blue, green = balancer.add_web(), balancer.add_web(role="green")
+        blue, green = balancer.add_web(), balancer.add_web(role="green", port_count="1")
         balancer.until(lambda: [each["serving"] for each in daemon.status()["services"]] == [1, 1], "both sides")
         assert HOST in balancer.haproxy.ask(f"get map {tmp_path}/haproxy.cfg.hosts green:CHECK")
         for guard in last_servers, too_few_left:
