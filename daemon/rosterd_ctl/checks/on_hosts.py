@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from rosterd_ctl.checks import hidden_files
+from rosterd_ctl.checks import stale_volumes
 from rosterd_ctl.checks.finding import Finding
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
@@ -28,7 +28,7 @@ def findings(proposal: Proposal, artifacts: Artifacts) -> Iterator[Finding]:
     yield from _ending_wals(proposal, artifacts.hosts)
     if proposal.needs(Check.OLD_SNAPSHOT):
         yield from _evicted_snapshots(proposal, artifacts.hosts)
-    yield from hidden_files.findings(proposal.plan, artifacts)
+    yield from stale_volumes.findings(proposal.plan, artifacts)
     yield from _unwritable_paths(proposal, artifacts)
     yield from _withheld_proxy(proposal, artifacts.hosts[0])
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from rosterd_ctl.checks import late_volumes, lost_files, on_hosts
-from rosterd_ctl.checks.covered_files import find_covered
+from rosterd_ctl.checks import file_search, late_volumes, on_hosts
 from rosterd_ctl.checks.finding import Finding
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
 from rosterd_ctl.checks.report import Report
 from rosterd_ctl.checks.review import review
 from rosterd_ctl.checks.services import ended_drains
+from rosterd_ctl.checks.under_mounts import find_covered
 from rosterd_ctl.commands.moving import Moving
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.planning.plan import Plan
@@ -44,6 +44,6 @@ def _check_stored_files(session: Session, proposal: Proposal, report: Report, *,
     covered = list(find_covered(proposal, hosts, diffs)) if proposal.needs(Check.COVERED_FILES) else []
     copies, findings = late_volumes.decide(proposal, covered, copies_data=copies_data)
     saved = late_volumes.being_saved(proposal, covered, copies_data=copies_data)
-    findings += lost_files.findings(proposal, hosts, diffs, saved, consent, is_dry_run=session.options.is_dry_run)
+    findings += file_search.findings(proposal, hosts, diffs, saved, consent, is_dry_run=session.options.is_dry_run)
     report.add(findings)
     return proposal.plan.with_late_copies(copies)

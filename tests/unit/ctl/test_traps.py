@@ -5,8 +5,8 @@ from contextlib import closing
 import pytest
 from requests import ReadTimeout
 
+from rosterd_ctl.checks.file_search import LIMIT_S, MAX_FILES, START_S
 from rosterd_ctl.checks.kinds import Check
-from rosterd_ctl.checks.lost_files import LIMIT_S, MAX_FILES, START_S
 from tests.simulation.releases.world import UPLOADS, Accident, World
 from tests.unit.ctl.world import port
 
