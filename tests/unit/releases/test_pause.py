@@ -57,6 +57,13 @@ def test_time_after_which_a_start_has_failed(status, health, start_period_s, sec
     assert seconds <= failed.since <= seconds + 1
 
 
+@pytest.mark.parametrize(("status", "now", "is_told"), [(503, 15, False), (503, 45, True), (404, 15, True)])
+def test_progress_names_no_failed_check_of_an_app_that_may_be_starting(status, now, is_told):
+    facts = facts_of(NEW, status)
+    (message,) = advance(advance(AWAITING, facts).deploy, replace(facts, now=now)).messages
+    assert (facts.problems[0] in message) is is_told
+
+
 def test_500_gets_the_whole_wait_if_no_old_version_waits_to_return():
     assert next_step(replace(AWAITING, expects_old=False), facts_of(NEW, 500)).since == 60
 

@@ -12,6 +12,7 @@ from rosterd.releases.deploy.state import Deploy, DeployStep, Facts
 from rosterd_node import advice
 from rosterd_node.deploy_protocol import Container, Engines
 
+_NOT_READY: Final = frozenset({502, 503})
 _REGISTRAR_SAYS: Final = f"its host's `{advice.REGISTRAR_LOG}` says why (with sidecars, the registrar's log)"
 
 
@@ -35,6 +36,13 @@ def awaits_only_healthcheck(facts: Facts, containers: Sequence[Container]) -> bo
     have_joined = all(container.ref in facts.identities for container in containers)
     is_starting = any(container.health == STARTING for container in containers)
     return is_starting and have_joined and not facts.problems and not facts.silence
+
+
+def may_be_starting(deploy: Deploy, facts: Facts) -> bool:
+    """Return whether the new containers fail their checks as any app does that is not up yet, and for no longer."""
+    if deploy.step is not DeployStep.AWAIT or not facts.check_statuses <= _NOT_READY:
+        return False
+    return facts.now < deploy.since + start_limit_s(deploy, facts.engines.among(deploy.new)) / 2
 
 
 def why_not_up(deploy: Deploy, facts: Facts, containers: Sequence[Container]) -> list[str]:

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from rosterd.releases import deploy_words
 from rosterd.releases.deploy import ending, in_place, preparing, trial, undoing
+from rosterd.releases.deploy.health import may_be_starting
 from rosterd.releases.deploy.state import FAILED, Decision, Deploy, DeployStep, Facts
 
 TELL_EVERY_S: Final = 15.0
@@ -87,8 +88,10 @@ def _decide(deploy: Deploy, facts: Facts) -> Decision:
 def _awaited(deploy: Deploy, facts: Facts) -> str:
     if facts.conflict:
         return f"waiting for the lock of {facts.conflict.switch.owner}"
-    if facts.silence or facts.problems:
-        return facts.silence or facts.problems[0]
+    if facts.silence:
+        return facts.silence
+    if facts.problems and not may_be_starting(deploy, facts):
+        return facts.problems[0]
     if deploy.step is DeployStep.WATCH:
         return deploy_words.watching(facts.verdict, deploy.options.watch_s)
     if deploy.step is DeployStep.TRY_OLD and facts.awaited_requests:
