@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from rosterd_ctl.apply.log_excerpt import READ_LINES, WITHOUT_REPEATS, excerpt, gist
 from rosterd_ctl.console import print_message
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import parse_container
@@ -16,11 +17,27 @@ KILLED: Final = 137
 
 def last_output(host: Host, container_id: str) -> str:
     """Return the last lines of a container's log, and those of its HEALTHCHECK if that fails."""
-    lines = [host.last_lines(container_id)]
+    lines = [f"  | {line}" for line in excerpt(host.last_lines(container_id, READ_LINES))]
     if inspected := host.engine.container(container_id):
         output = parse_container(inspected).health_output.splitlines()
         lines += [f"  HEALTHCHECK: {line}" for line in output[-HEALTHCHECK_LINES:]]
     return "\n".join(lines)
+
+
+class ShownOutput:
+    """What has been printed of a service's containers. Its replicas usually fail alike."""
+
+    def __init__(self) -> None:
+        self._lines: set[str] = set()
+
+    def news_of(self, host: Host, container_id: str) -> str:
+        """Return a container's last output, unless each of its lines has been shown."""
+        output = last_output(host, container_id)
+        lines = set(gist(output).splitlines()) - {f"  | {WITHOUT_REPEATS}"}
+        if lines <= self._lines:
+            return "  | (as above)"
+        self._lines |= lines
+        return output
 
 
 def warn_if_killed(host: Host, container_id: str) -> None:

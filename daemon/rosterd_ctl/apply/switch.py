@@ -15,7 +15,7 @@ from typing import Final, Protocol
 
 from rosterd_ctl import log
 from rosterd_ctl.apply.context import ApplyContext
-from rosterd_ctl.apply.diagnosis import last_output
+from rosterd_ctl.apply.diagnosis import ShownOutput
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.hints import rosterctl
@@ -95,6 +95,7 @@ class SiteSwitch(threading.Thread):
         self._is_misunderstood = False
         """The balancer is too old for a deploy in place."""
         self._last_line = ""
+        self._shown = ShownOutput()
         self._start_error = ""
         self._wrong_listener = ""
         self._balancer_error = ""
@@ -305,7 +306,7 @@ class SiteSwitch(threading.Thread):
             self._wrong_listener = self._site.wrong_listener()
         for container in command.containers:
             host = self._apply_context.hosts[container.host]
-            self._print(f"the last log lines on {host.name}:\n{last_output(host, container.id)}")
+            self._print(f"the last log lines on {host.name}:\n{self._shown.news_of(host, container.id)}")
 
 
 def _to_protocol(host: int, container: Container) -> protocol.Container:

@@ -151,12 +151,11 @@ class Host:
         with self.engine.mounted(self.image, ROOT) as window:
             storage.give_unused(self.engine, window, ROOT, path, owner, mode)
 
-    def last_lines(self, container: str) -> str:
+    def last_lines(self, container: str, count: int) -> str:
         try:
-            lines = self.engine.api.logs(container, tail=30).decode(errors="replace").splitlines()
+            return str(self.engine.api.logs(container, tail=count).decode(errors="replace"))
         except APIError as error:  # not every log driver can be read, which must not hide why a release has failed
-            lines = [f"({error.explanation})"]
-        return "\n".join(f"  | {line}" for line in lines or ["(none)"])
+            return f"({error.explanation})"
 
     def _is_whole(self, window: str, path: str) -> bool:
         return self.engine.read(window, f"{path}.whole") is not None

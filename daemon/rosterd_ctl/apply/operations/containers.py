@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping, Sequence
 
-from rosterd_ctl.apply.diagnosis import last_output, warn_if_killed
+from rosterd_ctl.apply.diagnosis import ShownOutput, warn_if_killed
 from rosterd_ctl.apply.verify import STEADY_S
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
@@ -25,6 +25,7 @@ class ServiceContainers:
     def __init__(self, project: str, step: Step, locks: Sequence[Lock]) -> None:
         self._project = project
         self._locks = locks
+        self._shown = ShownOutput()
         self._new_ids: dict[Lock, list[str]] = {}
         self.step = step
         self.name = step.service.name
@@ -160,7 +161,7 @@ class ServiceContainers:
 
     def print_log(self, host: Host, container: Container) -> None:
         self.has_printed_log = True
-        lines = last_output(host, container.id)
+        lines = self._shown.news_of(host, container.id)
         print_message(f"{self.name}: the last log lines of {container.name} on {host.name}:\n{lines}")
 
     def _failure(self, host: Host, container: Container, what: str) -> CtlError:
