@@ -203,4 +203,5 @@ def _locations(proposal: Proposal, service: Service, host: HostState) -> Iterato
             yield Finding(Check.DATA_LOCATION, "", f"the folder {mount.source!r} is data, and lies at {where}")
         elif mount.storage is Storage.SEEDED and placed.source != shipped_path(proposal.project.name, mount):
             fact = f"{mount.source} is not sent, since an app may have written {where}"
-            yield Finding(Check.DATA_LOCATION, "", fact, "to send it, add :ro")
+            remedy = "to send it, add :ro" if mount.is_named_as_configuration else ""
+            yield Finding(Check.DATA_LOCATION, "", fact, remedy)

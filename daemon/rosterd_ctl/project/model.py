@@ -25,6 +25,8 @@ COMPLETED: Final = "service_completed_successfully"
 APP: Final = "app"
 """In `x-rosterd.kind` and in the plan: a worker that is released together with the site in front of it."""
 
+_CONFIGURATION_SUFFIXES: Final = (".cfg", ".conf", ".env", ".ini", ".js", ".php", ".py", ".toml", ".yaml", ".yml")
+
 CONTENT: Final = "content"
 """The name of a source that travels, in its archive and on a host."""
 
@@ -82,6 +84,11 @@ class Mount:
     @property
     def holds_data(self) -> bool:
         return self.is_writable and not self.source.endswith(".sock")
+
+    @property
+    def is_named_as_configuration(self) -> bool:
+        """Only for advice. Any other file may be a database, which `:ro` would break."""
+        return self.target.startswith("/etc/") or self.target.endswith(_CONFIGURATION_SUFFIXES)
 
     @property
     def store(self) -> tuple[Storage, str]:
@@ -305,10 +312,9 @@ class Service:
 
     @property
     def writes_only_configuration(self) -> bool:
-        """True if each of its writable mounts is a single file of the checkout, or lies in /etc. It may lack `:ro`."""
+        """True if each of its writable mounts is named as configuration. It may lack `:ro`."""
         written = [mount for mount in self.mounts if mount.holds_data]
-        is_configuration = (mount.storage is Storage.SEEDED or mount.target.startswith("/etc/") for mount in written)
-        return bool(written) and all(is_configuration)
+        return bool(written) and all(mount.is_named_as_configuration for mount in written)
 
     @property
     def stop_first_reason(self) -> str:
@@ -325,11 +331,16 @@ class Service:
             return "its data is copied for a snapshot"
         if self.order == "start-first" or not (written or "container_name" in self.definition):
             return ""
-        doubt = f"it may write {' and '.join(written)}" if written else "it has a container_name"
-        remedy = "if two copies may, set deploy.update_config.order: start-first"
+        return self._doubt_about_second_copy(written)
+
+    def _doubt_about_second_copy(self, written: Collection[str]) -> str:
+        if not written:
+            return "it has a container_name (if two copies may run, set deploy.update_config.order: start-first)"
+        # Any mount may have a database, so no second copy is advised.
+        doubt = f"it may write {' and '.join(written)}"
         if self.writes_only_configuration and "container_name" not in self.definition:
-            remedy = "if it only reads its mounts, add :ro to them"
-        return f"{doubt} ({remedy})"
+            return f"{doubt} (if it only reads its mounts, add :ro to them)"
+        return doubt
 
     @cached_property
     def connections(self) -> frozenset[str]:
