@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import contextlib
+import fcntl
+import os
 import signal
+import stat
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
+from typing import TextIO
 
 import click
 
@@ -56,21 +60,53 @@ def has_terminal() -> bool:
     return sys.stdin is not None and sys.stdin.isatty()
 
 
+def are_messages_in_file() -> bool:
+    """Return whether the messages go where nobody reads along. A pipe may lead to the screen, as through `tee`."""
+    return not sys.stderr.isatty() and not stat.S_ISFIFO(os.fstat(sys.stderr.fileno()).st_mode)
+
+
+@contextlib.contextmanager
+def asking(subject: Sequence[str] = ()) -> Iterator[None]:
+    """Print the subject of a question. The terminal shows it and the block's prompt, wherever the output goes."""
+    for line in subject:
+        print_message(line)
+    if sys.stderr.isatty():
+        yield
+        return
+    with _open_terminal() as terminal, contextlib.redirect_stdout(terminal), contextlib.redirect_stderr(terminal):
+        for line in subject:
+            print_message(line)
+        yield
+
+
+def _open_terminal() -> TextIO:
+    """Open the terminal of the input for writing. After `su -c` or `setsid`, there is no /dev/tty."""
+    keyboard = sys.stdin.fileno()
+    if fcntl.fcntl(keyboard, fcntl.F_GETFL) & os.O_ACCMODE == os.O_RDWR:
+        descriptor = os.dup(keyboard)
+    else:
+        descriptor = os.open(os.ttyname(keyboard), os.O_WRONLY | os.O_NOCTTY)
+    return os.fdopen(descriptor, "w", errors="backslashreplace")
+
+
 def confirm(changes: Sequence[str], *, yes: bool) -> None:
     """Return if the user agrees to these changes. Raises Refused."""
-    for change in changes:
-        print_message(f"attention: {change}")
-    if not changes or yes:
+    subject = [f"attention: {change}" for change in changes]
+    needs_answer = bool(changes) and not yes
+    if needs_answer and has_terminal():
+        ask_to_go_on(subject)
         return
-    if not has_terminal():
+    for line in subject:
+        print_message(line)
+    if needs_answer:
         raise Refused("nothing was changed: to agree, run this in a terminal, or give --yes")
-    ask_to_go_on()
 
 
-def ask_to_go_on() -> None:
+def ask_to_go_on(subject: Sequence[str]) -> None:
     """Return if the person at the terminal says yes. Raises Refused."""
-    if not click.confirm("Go on?", err=True):
-        raise Refused("nothing was changed")
+    with asking(subject):
+        if not click.confirm("Go on?", err=True):
+            raise Refused("nothing was changed")
 
 
 def interrupt_on_signals() -> None:

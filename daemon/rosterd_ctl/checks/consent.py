@@ -33,6 +33,8 @@ class Consent:
     in_file: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The ids and paths of `x-rosterd.accept`, by service."""
     has_terminal: bool = False
+    is_attended: bool = False
+    """There is a terminal, and the messages do not go into a file."""
 
     def needs_answer(self, check: Check) -> bool:
         """Return whether a finding of this check stops the command, unless a person agrees at the terminal."""
@@ -44,16 +46,22 @@ class Consent:
         if self.yes:
             return False
         names_all_its_answers = self.command is Command.DEPLOY and bool(self.accepted)
-        return level is Level.ASK or self.has_terminal or names_all_its_answers
+        has_person = self.is_attended if level is Level.ASK_IF_ATTENDED else self.has_terminal
+        return level is Level.ASK or has_person or names_all_its_answers
+
+    def is_stopped_by(self, finding: Finding) -> bool:
+        """Return whether this very finding needs an answer."""
+        return self.needs_answer(finding.check) and (finding.may_stop_scripts or self.is_attended)
 
     def is_meant(self, finding: Finding) -> bool:
         """Return whether the Compose file ends this warning."""
         is_listed = finding.check.id in self.in_file.get(finding.service, ())
         return is_listed and not _why_not_in_file(finding.check.id)
 
-    def dispensable_paths(self, service: str) -> list[str]:
-        """Return the files and folders that may end with a service's container."""
-        return [entry for entry in self.in_file.get(service, ()) if entry.startswith("/")]
+
+def dispensable_paths(in_file: Mapping[str, Sequence[str]], service: str) -> list[str]:
+    """Return the files and folders that may end with a service's container."""
+    return [entry for entry in in_file.get(service, ()) if entry.startswith("/")]
 
 
 def parse_question(word: str) -> Check:

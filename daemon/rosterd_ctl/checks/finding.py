@@ -17,6 +17,8 @@ class Finding:
     fact: str
     remedy: str = ""
     """It goes on with the fact's sentence, unless it begins with a capital letter. It may have several lines."""
+    may_stop_scripts: bool = True
+    """False for a case that its check has missed in an earlier release, where a script with `--accept` went on."""
 
     @property
     def text(self) -> str:

@@ -22,14 +22,15 @@ class Level(Enum):
     ASK_ALWAYS = "asks despite `--yes`"
     ASK = "asks"
     ASK_AT_TERMINAL = "asks at a terminal"
+    ASK_IF_ATTENDED = "asks if attended"
     WARN = "warns"
     NOTE = "notes"
     NOTE_ONCE = "notes once"
 
 
-REFUSE, ASK_ALWAYS, ASK, ASK_AT_TERMINAL, WARN, NOTE, NOTE_ONCE = Level
-QUESTIONS: Final = (ASK_ALWAYS, ASK, ASK_AT_TERMINAL)
-WARNINGS: Final = (ASK_AT_TERMINAL, WARN)
+REFUSE, ASK_ALWAYS, ASK, ASK_AT_TERMINAL, ASK_IF_ATTENDED, WARN, NOTE, NOTE_ONCE = Level
+QUESTIONS: Final = (ASK_ALWAYS, ASK, ASK_AT_TERMINAL, ASK_IF_ATTENDED)
+WARNINGS: Final = (ASK_AT_TERMINAL, ASK_IF_ATTENDED, WARN)
 NOTES: Final = (NOTE, NOTE_ONCE)
 
 _MOUNTS: Final = "deploys.md#mounts"
@@ -52,8 +53,8 @@ _BUILDS: Final = "deploys.md#builds"
 class Check(Enum):
     """A row has the id, the levels in a deploy, a rollback and a restart, and the place in `docs/reference`.
 
-    A check without a level does not apply to that command. Never raise a level in a released row: scripts rely on the
-    exit code, and a rollback must not be refused for what has run before.
+    A check without a level does not apply to that command. Never raise a level so that it stops a script: scripts
+    rely on the exit code, and a rollback must not be refused for what has run before.
     """
 
     # Storage
@@ -76,8 +77,9 @@ class Check(Enum):
     COVERED_FILES = "covered-files", REFUSE, None, None, _LATE_VOLUME
     REPLACED_FILES = "replaced-files", ASK_ALWAYS, None, None, _LATE_VOLUME
     UNCOPIED_FILES = "uncopied-files", ASK_ALWAYS, None, None, _LATE_VOLUME
-    LOST_FILES = "lost-files", ASK_AT_TERMINAL, WARN, WARN, _FILES
-    UNCHECKED_FILES = "unchecked-files", ASK_AT_TERMINAL, None, None, _FILES
+    UNFILLED_MOUNT = "unfilled-mount", WARN, None, None, _LATE_VOLUME
+    LOST_FILES = "lost-files", ASK_IF_ATTENDED, ASK_IF_ATTENDED, ASK_IF_ATTENDED, _FILES
+    UNCHECKED_FILES = "unchecked-files", ASK_IF_ATTENDED, ASK_IF_ATTENDED, ASK_IF_ATTENDED, _FILES
     SKIPPED_SEARCH = "skipped-search", NOTE, NOTE, NOTE, _FILES
 
     # Moves and snapshots
@@ -183,3 +185,13 @@ class Check(Enum):
 
 
 BY_ID: Final = {check.id: check for check in Check}
+
+WITHOUT_STEPS: Final = {
+    # The user has expected a change, and these say why there is none.
+    Check.UNPULLED_IMAGE: NOTE,
+    Check.HALF_RELEASE: ASK,
+    # Retired containers are removed all the same.
+    Check.LOST_FILES: ASK_IF_ATTENDED,
+    Check.UNCHECKED_FILES: ASK_IF_ATTENDED,
+}
+"""The levels in a plan with nothing to do. Such a plan asks no other question."""

@@ -10,7 +10,7 @@ from typing import Final
 from rosterd_ctl.checks.finding import Finding, first_of
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
-from rosterd_ctl.checks.stored_files import is_within, new_storage, replaced_containers
+from rosterd_ctl.checks.stored_files import is_disposable, is_within, new_storage, replaced_containers
 from rosterd_ctl.hints import docker_on, rosterctl
 from rosterd_ctl.planning.late_copies import LateCopy
 from rosterd_ctl.planning.moves import Place
@@ -19,6 +19,7 @@ from rosterd_ctl.remote.running import Container, HostState
 
 _GUIDE: Final = "docs/guide/data.md#copy-by-hand"
 _BY_HAND: Final = f"Copy the files by hand, as in {_GUIDE}"
+_SQLITE_GUIDE: Final = "docs/guide/data.md#sqlite-with-a-wal"
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,11 +31,18 @@ class Covered:
     mount: Mount
     destination: HostState
     example: str
-    """One of the files."""
+    """One of the files; empty if none is known so far."""
     has_content: bool = False
     """The storage has files already."""
-    hindrance: str = ""
-    """Why the engine could not give a usable copy."""
+    remaps_owners: bool = False
+    """The engine does, so it cannot give a usable copy."""
+    journal: str = ""
+    """It has writes of the database at the mount."""
+
+    @property
+    def is_cache(self) -> bool:
+        """True if the mount is named as a cache or a log is. Then no deploy is refused for lack of `--copy-data`."""
+        return is_disposable(self.mount.target)
 
     @property
     def place(self) -> Place:
@@ -61,31 +69,40 @@ def new_mounts(proposal: Proposal) -> Iterator[tuple[HostState, Container, Mount
             yield host, container, mount, destination
 
 
-def being_saved(proposal: Proposal, found: Sequence[Covered], *, copies_data: bool) -> dict[str, list[str]]:
-    """Return the services whose files the user means to save, each with its covered targets.
+def being_saved(found: Sequence[Covered]) -> dict[str, list[str]]:
+    """Return the services whose files the user means to save, each with its new targets.
 
     With `--copy-data`, a new mount that covers nothing counts too, since its target may be mistyped.
     """
     targets: dict[str, list[str]] = {}
-    if copies_data:
-        targets = {container.service: [] for _, container, _, _ in new_mounts(proposal)}
     for covered in found:
-        targets.setdefault(covered.container.service, []).append(covered.mount.target)
+        if not covered.is_cache:
+            targets.setdefault(covered.container.service, []).append(covered.mount.target)
     return targets
 
 
 def decide(proposal: Proposal, found: Sequence[Covered], *, copies_data: bool) -> tuple[list[LateCopy], list[Finding]]:
     """Return the copies that the release has to make, and a finding for each other case."""
     copies, findings = [], []
-    for covered in found:
+    for covered in _one_for_all_replicas(found):
         obstacle = next(_obstacles(proposal, covered, found), "")
-        if covered.has_content:
-            findings.append(_choice_of_content(proposal, covered, copies_data=copies_data, can_copy=not obstacle))
-        elif obstacle or not copies_data:
-            findings.append(_refusal(proposal, covered, obstacle))
-        else:
+        if copies_data and not obstacle and not covered.has_content:
             copies.append(_copy_of(proposal, covered))
+        elif not covered.example or (covered.is_cache and not copies_data):
+            findings.append(_warning(proposal, covered, obstacle))
+        elif covered.has_content:
+            findings.append(_choice_of_content(proposal, covered, copies_data=copies_data, can_copy=not obstacle))
+        else:
+            findings.append(_refusal(proposal, covered, obstacle))
     return copies, findings
+
+
+def _one_for_all_replicas(found: Sequence[Covered]) -> list[Covered]:
+    """Return the gravest case of each service's mount: known files, and storage that is empty."""
+    replicas: dict[tuple[str, str], list[Covered]] = {}
+    for covered in found:
+        replicas.setdefault((covered.container.service, covered.mount.target), []).append(covered)
+    return [max(own, key=lambda each: (bool(each.example), not each.has_content)) for own in replicas.values()]
 
 
 def _copy_of(proposal: Proposal, covered: Covered) -> LateCopy:
@@ -93,16 +110,43 @@ def _copy_of(proposal: Proposal, covered: Covered) -> LateCopy:
     new_mounts = proposal.project.services[container.service].mounts
     others = {*container.mounts, *(mount.target for mount in new_mounts if mount.holds_data)} - {target}
     inner = tuple(sorted(other for other in others if is_within(other, target)))
-    return LateCopy(container, target, covered.place, covered.is_file, inner)
+    return LateCopy(container, target, covered.place, covered.example, inner, tuple(_image_folders(proposal, covered)))
+
+
+def _image_folders(proposal: Proposal, covered: Covered) -> Iterator[tuple[str, str]]:
+    """Yield the new images from which Docker would fill the storage, each with its folder."""
+    if not covered.place.is_volume:
+        return
+    for service, host in proposal.creations():
+        for mount in proposal.definitions.mounts(service, host):
+            if Place(host.name, mount.source) == covered.place and not mount.options.get("nocopy"):
+                yield service.image.release_tag(proposal.project.name), mount.target
+
+
+def _copy_advice(proposal: Proposal) -> str:
+    copy = rosterctl("deploy", "--copy-data", *proposal.request.named)
+    return f"{copy} stops the app, makes a copy, and starts the new version"
+
+
+def _warning(proposal: Proposal, covered: Covered, obstacle: str) -> Finding:
+    """Return the finding for a mount that gets no copy, and that covers nothing which is sure to be data."""
+    files = covered.files if covered.example else "any files that the old version has written there"
+    fact = f"the new mount at {covered.mount.target} will lack {files}"
+    if covered.has_content:
+        obstacle = f"--copy-data overwrites nothing, and {covered.place} has content"
+    check = Check.LOST_FILES if covered.example else Check.UNFILLED_MOUNT
+    return Finding(check, covered.container.service, fact, obstacle or _copy_advice(proposal), may_stop_scripts=False)
 
 
 def _refusal(proposal: Proposal, covered: Covered, obstacle: str) -> Finding:
-    copy = rosterctl("deploy", "--copy-data", *proposal.request.named)
-    remedies = [obstacle or f"{copy} stops the app, makes a copy, and starts the new version"]
-    if covered.is_file:
+    remedies = [obstacle or _copy_advice(proposal)]
+    if covered.is_file and covered.mount.is_named_as_configuration:
         remedies.append("If the mount is only configuration, add :ro to it")
     down = rosterctl("down", "--keep-names")
-    remedies.append(f"To go on without a copy, run {down} first, which deletes all files outside the volumes")
+    if covered.is_cache:
+        remedies.append("To go on without a copy, add that mount in a deploy without --copy-data")
+    else:
+        remedies.append(f"To go on without a copy, run {down} first, which deletes all files outside the volumes")
     fact = f"the new mount at {covered.mount.target} would lack {covered.files}"
     return Finding(Check.COVERED_FILES, covered.container.service, fact, "\n".join(remedies))
 
@@ -133,6 +177,8 @@ def _choice_of_content(proposal: Proposal, covered: Covered, *, copies_data: boo
 def _obstacles(proposal: Proposal, covered: Covered, found: Sequence[Covered]) -> Iterator[str]:
     """Yield why `--copy-data` cannot fill a mount, with the remedy."""
     service = proposal.project.services[covered.container.service]
+    if covered.journal:
+        yield f"The database has writes in {covered.journal}: give both a folder of their own, as in {_SQLITE_GUIDE}"
     if not covered.mount.source:
         yield "Give the new volume a name, so that --copy-data can fill it"
     if covered.is_file and covered.place.is_volume:
@@ -140,7 +186,8 @@ def _obstacles(proposal: Proposal, covered: Covered, found: Sequence[Covered]) -
 
     # A replica without such files may store one until it stops.
     sources = [container for host in proposal.hosts for container in host.present(service.name)]
-    sources += [other.container for other in found if other.place == covered.place and other is not covered]
+    rivals = [other for other in found if other.place == covered.place and other is not covered]
+    sources += [rival.container for rival in rivals if rival.example]
     if len(sources) > 1:
         names = first_of(sorted({container.name for container in sources}), 3)
         yield f"--copy-data copies from one place, but there are several, in {names}. {_BY_HAND}"
@@ -148,8 +195,8 @@ def _obstacles(proposal: Proposal, covered: Covered, found: Sequence[Covered]) -
         yield f"--copy-data fills storage on the container's host: keep {service.name} on {covered.host.name} for now"
     if covered.mount.options.get("subpath"):
         yield f"--copy-data fills no `subpath`. {_BY_HAND}"
-    if covered.hindrance:
-        yield f"--copy-data cannot be used, since {covered.hindrance}. {_BY_HAND}"
+    if covered.remaps_owners:
+        yield f"--copy-data cannot be used, since Docker on {covered.host.name} remaps the owners of files. {_BY_HAND}"
     for name in _earlier_writers(proposal, covered):
         yield (
             f"--copy-data needs empty storage, but {name} could write it before the copy: "

@@ -10,7 +10,7 @@ from typing import Final
 from rosterd_ctl import log
 from rosterd_ctl.checks.consent import Consent
 from rosterd_ctl.checks.finding import Finding, first_of, merged
-from rosterd_ctl.checks.kinds import NOTES, QUESTIONS, WARNINGS, Check, Level
+from rosterd_ctl.checks.kinds import NOTES, QUESTIONS, WARNINGS, WITHOUT_STEPS, Check, Level
 from rosterd_ctl.console import ask_to_go_on, print_message
 from rosterd_ctl.errors import Refused
 
@@ -40,14 +40,9 @@ class Report:
 
     def _level_of(self, check: Check) -> Level | None:
         level = check.levels[self._consent.command]
-        if self._has_steps:
+        if self._has_steps or level is None:
             return level
-        # Doing nothing needs no consent. But the user has expected a change, and these two say why there is none.
-        if check is Check.UNPULLED_IMAGE:
-            return Level.NOTE
-        if level in QUESTIONS and check is not Check.HALF_RELEASE:
-            return None
-        return level
+        return WITHOUT_STEPS.get(check, None if level in QUESTIONS else level)
 
     def at(self, *levels: Level) -> list[Finding]:
         """Return the findings of these levels, in that order."""
@@ -63,7 +58,7 @@ class Report:
 
     def ask(self) -> None:
         """Return if the user agrees to each question. Raises Refused."""
-        unanswered = [finding for finding in self.at(*QUESTIONS) if self._consent.needs_answer(finding.check)]
+        unanswered = [finding for finding in self.at(*QUESTIONS) if self._consent.is_stopped_by(finding)]
         if not unanswered:
             return
         if not self._consent.has_terminal:
@@ -72,8 +67,7 @@ class Report:
             if any(self._levels[finding] is Level.ASK_ALWAYS for finding in unanswered):
                 raise Refused(f"nothing was changed, and --yes does not agree to this: to lose those files, {way}")
             raise Refused(f"nothing was changed: to agree, {way}")
-        _print("attention", unanswered)
-        ask_to_go_on()
+        ask_to_go_on([f"attention: {finding}" for finding in merged(unanswered)])
 
     # --- notes -----------------------------------------------------------------------------------------------------
 

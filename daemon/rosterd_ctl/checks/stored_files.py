@@ -12,10 +12,12 @@ from rosterd_ctl.checks.proposal import Proposal
 from rosterd_ctl.project.model import Kind, Mount, Service
 from rosterd_ctl.remote.container_files import Changes
 from rosterd_ctl.remote.running import Container, HostState
+from rosterd_ctl.state.history import History
 
 _DISPOSABLE: Final = re.compile(
     r"""
     ^/(dev|run|var/run|var/lock|var/lib/apt)/
+    | /sbin/docker-init$
     | /([^/]*[._-])?(te?mp|caches?|logs?)/
     | /(__pycache__|\.npm|\.next|php/sessions|storage/framework)/
     | \.(pyc|te?mp|cache|pid|lock|sock|log([.-][\d-]+)?(\.gz)?)$
@@ -23,12 +25,21 @@ _DISPOSABLE: Final = re.compile(
     """,
     re.VERBOSE | re.IGNORECASE,
 )
-"""Temporary files, caches and logs, by their usual names."""
+"""Temporary files, caches and logs, by their usual names, and the mount point of `init: true`."""
 _JOURNAL: Final = re.compile(r"-(wal|shm|journal)$")
 
 
 def is_within(path: str, folder: str) -> bool:
     return f"{path}/".startswith(f"{folder.rstrip('/')}/")
+
+
+def is_disposable(folder: str) -> bool:
+    return bool(_DISPOSABLE.search(f"{folder}/"))
+
+
+def database_of(path: str) -> str:
+    """Return the database of a path that is named as SQLite's journal, and any other path as it is."""
+    return _JOURNAL.sub("", path)
 
 
 def replaced_containers(proposal: Proposal) -> Iterator[tuple[HostState, Container]]:
@@ -39,12 +50,29 @@ def replaced_containers(proposal: Proposal) -> Iterator[tuple[HostState, Contain
                 yield from ((host, container) for container in host.present(service.name))
 
 
+def dropped_containers(proposal: Proposal) -> Iterator[tuple[HostState, Container]]:
+    """Yield the containers that go without a successor: stopped replicas, and those of removed services."""
+    for host in proposal.hosts:
+        for service in proposal.created:
+            present = host.present(service.name)
+            yield from ((host, container) for container in host.of(service.name) if container not in present)
+        for name in proposal.plan.removed:
+            yield from ((host, container) for container in host.of(name))
+
+
+def may_store_files(container: Container, history: History) -> bool:
+    """Return whether a container has run, and belongs neither to a migration nor to a job."""
+    project = history.project_with(container.service, container.release)
+    is_migration = project is not None and project.services[container.service].kind is Kind.MIGRATION
+    return container.status != "created" and not is_migration and not history.is_job(container.service)
+
+
 def may_be_data(path: str, container: Container) -> bool:
     """Return whether a path is neither disposable nor a mount point.
 
     The journal of a mounted database is left out, since it has a warning of its own.
     """
-    return not _DISPOSABLE.search(path) and _JOURNAL.sub("", path) not in container.mounts
+    return not _DISPOSABLE.search(path) and database_of(path) not in container.mounts
 
 
 def mount_around(path: str, container: Container) -> Mount | None:
@@ -60,8 +88,7 @@ def new_storage(service: Service, placed: Sequence[Mount], container: Container)
     """
     for written, mount in zip(service.mounts, placed, strict=True):
         is_of_image = not written.source and mount.target in service.image.volumes
-        is_cache = _DISPOSABLE.search(f"{mount.target}/")
-        if not mount.holds_data or is_of_image or is_cache or mount.target in container.mounts:
+        if not mount.holds_data or is_of_image or mount.target in container.mounts:
             continue
         outer = mount_around(mount.target, container)
         if outer is None or (outer.holds_data and not _leads_to_same_files(outer, mount)):
@@ -90,7 +117,8 @@ def groups_of(changes: Changes, container: Container, spared: Collection[str]) -
     whole = changes.added - mixed
     paths: dict[str, list[str]] = {}
     for path in changes.leaves:
-        if may_be_data(path, container) and not any(is_within(path, place) for place in spared):
+        is_spared = database_of(path) in spared or any(is_within(path, place) for place in spared)
+        if may_be_data(path, container) and not is_spared:
             folders = [folder for folder in _folders_above(path) if folder in whole]
             paths.setdefault(folders[-1] if folders else posixpath.dirname(path), []).append(path)
     groups = [Group(folder, _telling_first(own, changes.added), folder in whole) for folder, own in paths.items()]

@@ -22,23 +22,29 @@ from rosterd_ctl.remote.running import Container
 from rosterd_ctl.transfer.data import has_content
 
 
-def find_covered(proposal: Proposal, hosts: Sequence[Host], diffs: Diffs) -> Iterator[Covered]:
-    """Yield each new mount that covers files of a container. This takes the time that it needs."""
+def find_covered(proposal: Proposal, hosts: Sequence[Host], diffs: Diffs, *, copies_data: bool) -> Iterator[Covered]:
+    """Yield each new mount that covers files of a container. This takes the time that it needs.
+
+    With `--copy-data`, yield the others too, since the container may write there until it stops.
+    """
     for state, container, mount, destination in new_mounts(proposal):
         with waiting(f"{container.service}: looking for files in {mount.target}"):
             example = _file_below(mount.target, host_named(hosts, state.name), container, diffs)
-        if example:
-            yield _with_details(Covered(state, container, mount, destination, example), proposal.project, hosts)
+        covered = Covered(state, container, mount, destination, example)
+        if copies_data or (example and not covered.is_cache):
+            yield _with_details(covered, proposal.project, hosts)
+        elif example:
+            yield covered
 
 
 def _file_below(target: str, host: Host, container: Container, diffs: Diffs) -> str:
     """Return one of the files that count as data at or below a path; empty if there is none."""
 
     def is_data(path: str) -> bool:
-        is_in_inner_mount = stored_files.mount_around(path, container) is not outer
-        return (
-            stored_files.is_within(path, target) and not is_in_inner_mount and stored_files.may_be_data(path, container)
-        )
+        if not stored_files.is_within(path, target) or stored_files.mount_around(path, container) is not outer:
+            return False
+        # Whoever mounts a folder such as `audit_logs` wants its files.
+        return stored_files.is_disposable(target) or stored_files.may_be_data(path, container)
 
     outer = stored_files.mount_around(target, container)
     if outer:
@@ -61,13 +67,9 @@ def _with_details(covered: Covered, project: Project, hosts: Sequence[Host]) -> 
     """Add what the storage has, and what would spoil a copy."""
     storage = Place(covered.destination.name, project.device_of(covered.mount) or covered.mount.source)
     is_used = bool(storage.name) and has_content(storage, hosts)
-    return replace(covered, has_content=is_used, hindrance=_hindrance(covered, host_named(hosts, covered.host.name)))
-
-
-def _hindrance(covered: Covered, host: Host) -> str:
-    if "name=userns" in (host.engine.api.info().get("SecurityOptions") or ()):
-        return f"Docker on {host.name} remaps the owners of files"
-    with ignore_failure("the copy itself looks again", HTTPError):
-        if covered.is_file and (journal := open_journal(host, covered.container, covered.mount.target)):
-            return f"the database has writes in {journal}, and needs a mounted folder for both files"
-    return ""
+    host, journal = host_named(hosts, covered.host.name), ""
+    remaps_owners = "name=userns" in (host.engine.api.info().get("SecurityOptions") or ())
+    if covered.is_file:
+        with ignore_failure("the copy itself looks again", HTTPError):
+            journal = open_journal(host, covered.container, covered.mount.target)
+    return replace(covered, has_content=is_used, remaps_owners=remaps_owners, journal=journal)

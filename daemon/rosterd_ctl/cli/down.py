@@ -20,7 +20,8 @@ from rosterd_ctl.commands import needs
 def down(*, yes: bool, dry_run: bool, keep_names: bool, volumes: bool, confirm: str | None) -> None:
     """Take the project off all hosts and balancers.
 
-    Its data, history and maintenance stay, and a later deploy finds them. With -p and --on, it needs no Compose file.
+    Its volumes, mounted folders, history and maintenance stay, and a later deploy finds them. All other files end with
+    the containers. With -p and --on, it needs no Compose file.
     """
     with current_session(yes=yes, dry_run=dry_run, confirmed_name=confirm) as session:
         from rosterd_ctl.commands.down.command import take_down

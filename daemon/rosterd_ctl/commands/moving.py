@@ -118,7 +118,7 @@ class Moving:
         if not self.copies_data and not self.request.is_rollback:
             yield from self._emptied_volumes(plan)
         if self.copies_data and not self.request.moves and not plan.late_copies:
-            fact = "--copy-data has nothing to copy, since no data changes its host, and no new mount covers files"
+            fact = "--copy-data has nothing to copy, since no data changes its host, and it can fill no new mount"
             yield Finding(Check.COPY_DATA, "", fact)
 
     def _emptied_volumes(self, plan: Plan) -> Iterator[Finding]:
@@ -145,7 +145,7 @@ class Moving:
         session = self._session
         for move in self._given_up:
             for container in move.containers:
-                print_message(f"{move.service}: removing {container.name} on {move.new_host}; its data stays")
+                print_message(f"{move.service}: removing {container.name} on {move.new_host}; its volumes stay")
                 session.host_named(move.new_host).remove(container.id)
         if self._given_up:
             session.found.read()  # or else an undo would miss those containers

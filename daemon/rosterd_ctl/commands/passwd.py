@@ -9,7 +9,7 @@ import click
 
 from rosterd_ctl.cluster import settings
 from rosterd_ctl.commands.session import Session
-from rosterd_ctl.console import confirm, print_message
+from rosterd_ctl.console import asking, confirm, print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import in_parallel
 
@@ -24,7 +24,8 @@ def set_password(session: Session, file: Path, user: str) -> None:
     before = file.read_bytes() if file.exists() else settings.read_balancer(first).get(name, b"")
     confirm(list(settings.Edit({name: before}, balancers).overwritten()), yes=session.options.yes)
     if sys.stdin.isatty():
-        password = click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True).encode()
+        with asking():
+            password = click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True).encode()
     else:
         password = sys.stdin.buffer.read()
     after = settings.with_password(first, before, user, password)

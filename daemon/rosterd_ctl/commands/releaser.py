@@ -124,7 +124,8 @@ class Releaser(Change):
         for line in (*format_changes(plan.image_changes), *describe_moves(self._request.moves)):
             print_message(line)
         for copy in plan.late_copies:
-            print_message(f"{copy.service}: copy {copy}")
+            condition = "" if copy.example else ", if it has written there by its stop"
+            print_message(f"{copy.service}: copy {copy}{condition}")
         self._report.print_notes(self._session.seen.ledger.seen_notes)
 
     # --- the steps of the session ----------------------------------------------------------------------------------

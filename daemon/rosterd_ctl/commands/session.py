@@ -29,7 +29,7 @@ from rosterd_ctl.commands.change import Change, Question
 from rosterd_ctl.commands.hosts import Connections, ProjectHosts
 from rosterd_ctl.commands.needs import Connects, Needs, Option, Recovery, Search
 from rosterd_ctl.commands.project import ChosenProject
-from rosterd_ctl.console import confirm, has_terminal, print_message
+from rosterd_ctl.console import are_messages_in_file, asking, confirm, has_terminal, print_message
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.jobs import in_background, in_parallel
 from rosterd_ctl.project.model import Kind
@@ -256,7 +256,14 @@ class Session:
 
     def consent(self, command: Command) -> Consent:
         """Return what the options and the Compose file have agreed to for a release."""
-        return Consent(command, self.options.yes, self.options.accepted, self.chosen.targets.accepted, has_terminal())
+        return Consent(
+            command,
+            self.options.yes,
+            self.options.accepted,
+            self.chosen.targets.accepted,
+            has_terminal=has_terminal(),
+            is_attended=has_terminal() and not are_messages_in_file(),
+        )
 
     def carry_out(self, change: Change) -> None:
         """Ask, lock, check that the plan still holds, act and verify. Raises CtlError."""
@@ -281,8 +288,8 @@ class Session:
         elif options.is_dry_run or not lacks_name:
             confirm(question.changes, yes=options.yes or options.is_dry_run)
         elif has_terminal():
-            confirm(question.changes, yes=True)  # the name is the answer
-            self._require_name(click.prompt("To go on, type the project's name", err=True).strip())
+            with asking([f"attention: {change}" for change in question.changes]):
+                self._require_name(click.prompt("To go on, type the project's name", err=True).strip())
         else:
             raise Refused(f"nothing was changed: to delete this data for good, give --yes --confirm {self.project}")
 

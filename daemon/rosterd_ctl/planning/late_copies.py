@@ -18,9 +18,16 @@ class LateCopy:
     container: Container
     target: str
     destination: Place
-    is_file: bool = False
+    example: str = ""
+    """One of its files. If none is known, the copy is made only if the stopped container has written there."""
     inner_mounts: tuple[str, ...] = ()
     """The targets below this one, whose content is left out."""
+    image_folders: tuple[tuple[str, str], ...] = ()
+    """The images that fill the volume if there is nothing to copy, each with its folder."""
+
+    @property
+    def is_file(self) -> bool:
+        return self.example == self.target
 
     @property
     def service(self) -> str:

@@ -12,7 +12,7 @@ from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import Container
 from rosterd_node.lock import journals
 
-WAL_REMEDY: Final = "mount the database's folder instead"
+WAL_REMEDY: Final = "give the database a folder of its own, as in docs/guide/data.md#sqlite-with-a-wal"
 
 
 def wal_warnings(host: Host, containers: Iterable[Container]) -> Iterator[str]:

@@ -60,6 +60,7 @@ class Container:
     exit_code: int = 0
     restarts: int = 0
     started_at: float = 0.0
+    first_started_at: float = 0.0
     changes_at: float = math.inf
     is_stopped_by_hand: bool = False
     networks: dict = field(default_factory=dict)
@@ -94,6 +95,7 @@ class Container:
     def run(self, now):
         ends = self.behaviour in (Behaviour.COMPLETES, Behaviour.CRASHES)
         self.status, self.exit_code, self.started_at = "running", 0, now
+        self.first_started_at = self.first_started_at or now
         self.changes_at = now + LIFE_S if ends else math.inf
 
     def end(self, exit_code):
@@ -297,7 +299,7 @@ class Docker:
             "Id": container.id,
             "Name": f"/{container.name}",
             "Image": container.image["Id"],
-            "Created": _stamp(container.started_at),
+            "Created": _stamp(container.first_started_at),
             "RestartCount": container.restarts,
             "Config": {"Labels": container.labels, "Env": environment},
             "HostConfig": {"RestartPolicy": {"Name": container.policy, "MaximumRetryCount": 0}},

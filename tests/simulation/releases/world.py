@@ -223,9 +223,9 @@ class World:
         action = partial(restart.restart, named=named, with_dependents=with_dependents)
         return self.run(needs.RESTART, action, accidents, Judging(given_wait_s=20, watch_s=3), **options)
 
-    def down(self, *, volumes=False, accidents=()):
+    def down(self, *, volumes=False, accidents=(), **options):
         action = partial(down.take_down, deletes_data=volumes)
-        return self.run(needs.DOWN, action, accidents, confirmed_name=self.source.name if volumes else None)
+        return self.run(needs.DOWN, action, accidents, confirmed_name=self.source.name if volumes else None, **options)
 
     def run_job(self, service, *command, accidents=()):
         """`rosterctl run` in a terminal. This and the next need `laptop.simulated_programs`."""

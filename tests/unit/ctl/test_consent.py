@@ -67,13 +67,14 @@ def prepare(world, check):
         *((check, command, (2, 2)) for check in CHANGES for command in (World.deploy, World.roll_back)),
         *(("open-port", command, (0, 0)) for command in (World.deploy, World.roll_back, World.restart)),
         ("lost-files", World.deploy, (0, 2)),
-        ("lost-files", World.roll_back, (0, 0)),
-        ("lost-files", World.restart, (0, 0)),
+        ("lost-files", World.roll_back, (0, 2)),
+        ("lost-files", World.restart, (0, 2)),
+        ("lost-files", World.down, (2, 2)),
     ],
 )
 @pytest.mark.parametrize("way", ["script", "terminal", "yes"])
 def test_exit_codes(world, type_in, way, check, command, codes):
-    """These are the codes of 0.8.0, apart from a deploy's prompt for lost files."""
+    """These are the codes of 0.8.0, apart from the prompt for lost files."""
     in_script, after_no = codes
     prepare(world, check)
     type_in("" if way == "script" else "n")
@@ -99,7 +100,8 @@ def test_accept_gives_no_other_command_a_refusal(command):
 
 
 @pytest.mark.parametrize(("check", "yes"), [(Check.OLDER_CHECKOUT, False), (Check.UNCOPIED_FILES, True)])
-def test_person_at_a_terminal_decides(type_in, check, yes):
+def test_person_at_a_terminal_decides(type_in, monkeypatch, check, yes):
+    monkeypatch.setattr("sys.stderr.isatty", lambda: True)
     report = Report(Consent(Command.DEPLOY, yes=yes, has_terminal=True))
     report.add([Finding(check, "", "a fact")])
     type_in("y")
@@ -107,6 +109,51 @@ def test_person_at_a_terminal_decides(type_in, check, yes):
     type_in("n")
     with pytest.raises(Refused):
         report.ask()
+
+
+@pytest.mark.parametrize("case", ["restarted", "removed", "stopped replica", "named as a log"])
+def test_files_that_0_9_has_missed_are_a_question_but_stop_no_script(world, type_in, case):
+    docker, path = world.web1.docker, "/audit_logs/a" if case == "named as a log" else "/app.db"
+    world.services["worker"]["scale"] = 2
+    world.deploy()
+    world.wait(100)
+    container = docker.running("worker")[1]
+    container.files[path] = world.scheduler.now
+    if case in ("restarted", "stopped replica"):
+        container.is_stopped_by_hand = True
+        container.end(0)
+    if case == "restarted":
+        docker.start(container.id)
+    elif case == "removed":
+        del world.services["worker"]
+    elif case == "named as a log":
+        world.services["worker"]["volumes"] = [UPLOADS | {"target": "/audit_logs"}]
+    world.build()
+    for answer, exit_code in (("n", 2), ("", 0)):
+        type_in(answer)
+        command = world.deploy(yes=False, accepted=[Check.REMOVED_SERVICE])
+        assert command.exit_code == exit_code, command.output
+        assert path in command.lines_of("lost-files")[0]
+
+
+def test_restart_hides_no_later_file_from_a_script(world):
+    world.deploy()
+    world.wait(100)
+    (container,) = world.web1.docker.running("web")
+    container.started_at = container.files["/data/a"] = world.scheduler.now
+    store(world, "/data/inner/b")
+    world.build()
+    assert world.deploy(yes=False, accepted=[Check.VARIABLES]).exit_code == 2
+
+
+def test_down_names_no_accepted_path_and_no_file_of_a_migration(world):
+    world.services["web"]["x-rosterd"] = {"accept": ["/static"]}
+    world.deploy()
+    store(world, "/static/a.css", "/app.db")
+    (migration,) = (container for container in world.web1.docker.all() if "migrate" in container.name)
+    migration.files["/report"] = migration.started_at + 100
+    (line,) = world.down(is_dry_run=True).lines_of("lost-files")
+    assert line.endswith(": /app.db [lost-files]")
 
 
 def test_key_ends_the_warning_of_its_service_and_replaces_no_container(world):

@@ -119,6 +119,58 @@ def test_copy_is_refused_unless_one_container_fills_empty_storage(world, obstacl
     assert old.is_running
 
 
+@pytest.mark.parametrize("path", ["/app/media/a.png", "/app/media/a.log", "/app/audit_logs/a", "/site/media/a"])
+@pytest.mark.parametrize("is_after_plan", [False, True])
+def test_copy_takes_what_is_written_by_the_stop_whatever_its_name(world, path, is_after_plan):
+    world.services["web"]["volumes"] = [bind("./site", "/site")]
+    world.deploy()
+    world.services["worker"]["volumes"] = [volume("uploads", path.rpartition("/")[0])]
+    world.services["web"]["volumes"] += world.services["worker"]["volumes"]
+    write = Accident("SERVICE" if is_after_plan else 0, lambda: store(world, path))
+    command = world.deploy(copies_data=True, accidents=[write])
+    assert (command.exit_code, has(world, path)) == (0, True), command.output
+
+
+def test_folder_with_only_the_old_images_files_is_not_copied(world):
+    world.deploy()
+    del store(world, "/app/media/logo.png").files["/app/media/logo.png"]
+    world.services["web"]["volumes"] = [MEDIA]
+    assert (world.deploy(copies_data=True).exit_code, has(world, "/app/media/logo.png")) == (0, False)
+
+
+@pytest.mark.parametrize(("writers", "exit_code", "check"), [(0, 0, "unfilled-mount"), (2, 2, "covered-files")])
+def test_obstacle_is_told_once_and_refuses_only_for_a_known_file(world, writers, exit_code, check):
+    world.services["web"]["scale"] = 3
+    world.deploy()
+    for container in world.web1.docker.running("web")[1 : 1 + writers]:
+        world.web1.docker.append(container, "/app/media/a.png", "x")
+    world.services["web"]["volumes"] = [MEDIA]
+    command = world.deploy(copies_data=True)
+    assert (command.exit_code, len(command.lines_of(check))) == (exit_code, 1), command.output
+
+
+def test_new_version_does_not_start_after_an_interrupted_copy(world):
+    def interrupt():
+        world.cancel()
+        world.web1.docker.on_start = started.append
+        world.scheduler.sleep(1)
+
+    world.deploy()
+    old, started = store(world, "/app/media/a.png"), []
+    world.services["web"]["volumes"] = [MEDIA]
+    assert world.deploy(copies_data=True, accidents=[Accident("web: copying", interrupt)]).exit_code == 1
+    assert [container for container in started if container.command == "web"] == [old]
+    assert world.served() == {"app1"}
+
+
+@pytest.mark.parametrize(
+    ("storage", "target"), [(Storage.SEEDED, "/db.sqlite3"), (Storage.VOLUME, "/data"), (Storage.SEEDED, "/app.conf")]
+)
+def test_possible_database_is_not_advised_to_be_read_only_or_shared(storage, target):
+    reason = Service("web", {}, Image("app", "2"), (Mount(storage, "source", target),)).stop_first_reason
+    assert (target in reason, "start-first" in reason, ":ro" in reason) == (True, False, target == "/app.conf")
+
+
 def test_worker_that_starts_later_shares_the_copy(world):
     world.deploy()
     store(world, "/app/media/a.png")

@@ -1,12 +1,14 @@
 """Open ports, and files outside the volumes. `tests/e2e/test_storage.py` has what needs a real engine."""
 
+import io
 from contextlib import closing
 
 import pytest
 from requests import ReadTimeout
 
-from rosterd_ctl.checks.file_search import LIMIT_S, MAX_FILES, START_S
+from rosterd_ctl.checks.file_search import MAX_FILES, START_S
 from rosterd_ctl.checks.kinds import Check
+from rosterd_ctl.commands.stored_files import LIMIT_S
 from tests.simulation.releases.world import UPLOADS, Accident, World
 from tests.unit.ctl.world import port
 
@@ -71,7 +73,14 @@ def test_rollback_to_a_volume_only_warns(world):
 def test_temporary_files_caches_and_logs_do_not_count(world):
     world.deploy()
     names = ("tmp/a", "client_temp/1", ".cache/a", "__pycache__/a.pyc", "logs/a", "app.log.1.gz", "app.pid")
-    store(world, "/run/a", "/root/.bash_history", *(f"/uploads/{name}" for name in names))
+    store(
+        world,
+        "/run/a",
+        "/sbin/docker-init",
+        "/usr/sbin/docker-init",
+        "/root/.bash_history",
+        *(f"/uploads/{name}" for name in names),
+    )
     world.services["web"]["volumes"] = [UPLOADS]
     assert not warned(world.deploy(), LOST)
 
@@ -91,6 +100,15 @@ def test_file_beside_the_code_is_named_and_not_its_folder(world):
     world.deploy()
     store(world, "/app/db.sqlite3", "/app/media/a.png")
     assert warned(world.restart(), ": /app/db.sqlite3, /app/media [lost-files]") == {"web"}
+
+
+def test_database_is_named_and_accepted_with_its_wal(world):
+    world.deploy()
+    store(world, "/app.db", after_s=1)
+    store(world, "/app.db-wal")
+    assert warned(world.restart(is_dry_run=True), ": /app.db, /app.db-wal [lost-files]") == {"web"}
+    world.services["web"]["x-rosterd"] = {"accept": ["/app.db"]}
+    assert not warned(world.restart(is_dry_run=True), LOST)
 
 
 def slow_down_diffs(world, duration_s):
@@ -121,6 +139,21 @@ def test_slow_diff_is_awaited_only_where_it_can_stop_the_command(world):
     assert world.deploy().exit_code == 2
     assert not warned(world.restart(), LOST)
     assert "skipped-search" in world.command.ids
+
+
+@pytest.mark.parametrize(("diff_s", "check"), [(8, "lost-files"), (60, "unchecked-files")])
+def test_rollback_at_a_terminal_searches_for_ten_seconds(world, monkeypatch, diff_s, check):
+    for _ in range(2):
+        world.build()
+        world.deploy()
+    store(world, "/uploads/a.png")
+    slow_down_diffs(world, diff_s)
+    keyboard, began_at = io.StringIO("n\n"), world.scheduler.now
+    keyboard.isatty = lambda: True
+    monkeypatch.setattr("sys.stdin", keyboard)
+    command = world.roll_back(yes=False)
+    assert (command.exit_code, check in command.ids) == (2, True)
+    assert world.scheduler.now - began_at <= 10
 
 
 @pytest.mark.parametrize(("build_s", "count"), [(6, 1), (300, 2)])

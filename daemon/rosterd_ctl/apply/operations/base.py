@@ -13,12 +13,14 @@ from rosterd_ctl.apply.operations.containers import ServiceContainers
 from rosterd_ctl.apply.verify import STEADY_S
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
+from rosterd_ctl.planning.late_copies import LateCopy
 from rosterd_ctl.planning.plan import Step
 from rosterd_ctl.project.model import Document
 from rosterd_ctl.remote.hosts import host_named
+from rosterd_ctl.remote.storage import give_volumes
 from rosterd_ctl.state.ledger import Replica
 from rosterd_ctl.state.records import Records
-from rosterd_ctl.transfer.late_copy import copy_from_container
+from rosterd_ctl.transfer.late_copy import confirmed, copy_from_container, fill_from_images
 from rosterd_ctl.waiting import wait_until
 
 REMIND_S: Final = 15.0
@@ -170,12 +172,27 @@ class Operation(ABC):
                 records.ledger = records.ledger.with_tried_volumes(host.name, container, anonymous)
         records.add_replicas(replicas)
 
-    def _copy_stored_files(self) -> None:
+    def _copy_stored_files(self, is_cancelled: Callable[[], bool] = lambda: False) -> None:
         """Fill the late volumes from the stopped containers. Each copy is recorded before it can take a write."""
-        context, records = self._trial.context, self._trial.records
-        for part in self.step.parts:
-            for copy in part.late_copies:
-                copy_from_container(host_named(context.hosts, copy.destination.host), context.project, copy)
+        context, records, needless = self._trial.context, self._trial.records, []
+        for part in self.parts:
+            for planned in part.step.late_copies:
+                host = host_named(context.hosts, planned.destination.host)
+                copy = confirmed(host, planned)
+                if copy is None:
+                    needless.append((part, planned))
+                    continue
+                copy_from_container(host, context.project, copy, is_cancelled)
                 records.require_locks()  # a warden that has lost this run has started the old container again
                 records.ledger = records.ledger.with_late_copy(copy.service, str(copy.destination))
                 records.save()
+        for part, planned in needless:  # only now, since two parts may share a volume
+            self._leave_to_docker(part, planned)
+
+    def _leave_to_docker(self, part: ServiceContainers, copy: LateCopy) -> None:
+        """Give a late volume the files and the owner that it would have got without `--copy-data`."""
+        print_message(f"{copy.service}: {copy.container.name} has written nothing at {copy.target}")
+        host = host_named(self._trial.context.hosts, copy.destination.host)
+        fill_from_images(host, copy)
+        created = [container for _, container in part.inspect_new()]
+        give_volumes(host.engine, host.image, self._trial.documents[host.name], created)

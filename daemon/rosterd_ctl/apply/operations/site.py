@@ -169,11 +169,13 @@ class Site(Operation):
     def stop_old(self) -> None:
         """Stop the old version, copy its files, and take its snapshot."""
         self._handover.stop_old()
-        self._copy_stored_files()
+        self._copy_stored_files(lambda: self._is_cancelled)
         if self._snapshot:
             self._snapshot.take()
 
     def start_new(self) -> None:
+        if self._is_cancelled and self._handover.has_begun:  # a stop, a copy or a snapshot may have taken long
+            raise CtlError("the new version is not started")
         for app in self._apps:
             app.start_new()
             self._await_new_app(app)

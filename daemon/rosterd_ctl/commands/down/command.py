@@ -13,12 +13,14 @@ from http import HTTPStatus
 from docker.errors import APIError, NotFound
 
 from rosterd_ctl.apply.migration import RunningMigration
+from rosterd_ctl.checks.finding import merged
 from rosterd_ctl.commands.change import Change, Question
 from rosterd_ctl.commands.down import plan, storage
 from rosterd_ctl.commands.down.presence import Presence
 from rosterd_ctl.commands.down.resources import Inventory, Resource, ResourceType, data_of, networks_of
 from rosterd_ctl.commands.down.sites import Sites
 from rosterd_ctl.commands.session import Session
+from rosterd_ctl.commands.stored_files import check_down
 from rosterd_ctl.console import print_message, print_table
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import rosterctl
@@ -139,12 +141,14 @@ class _Removal(Change):
     # --- the steps of the session ----------------------------------------------------------------------------------
 
     def question(self) -> Question:
+        losses = [] if self._deletes_data else list(map(str, merged(check_down(self._session))))
         if self._session.options.is_dry_run:  # it ends with the list
-            return Question()
+            return Question(losses)
         if self._deletes_data:
             warning = f"this stops {self._project}, and deletes its data and its history for good"
             return Question([warning], needs_project_name=True)
-        return Question([f"this stops {self._project}, and takes its sites offline; its data stays"])
+        effect = f"this takes {self._project} offline, and removes its containers; its volumes stay"
+        return Question([*losses, effect])
 
     def running_migrations(self) -> Sequence[RunningMigration]:
         seen, running = self._session.seen, list[RunningMigration]()
@@ -198,9 +202,8 @@ class _Removal(Change):
     def verify(self) -> None:
         """Print the outcome. `act` has checked the hosts and the balancers, since the records go only after that."""
         if not self._deletes_data:
-            print_message(
-                f"done: {self._project} is down; its data and history stay, and {rosterctl('deploy')} starts it again"
-            )
+            deploy = rosterctl("deploy")
+            print_message(f"done: {self._project} is down; its volumes and history stay, and {deploy} starts it again")
         elif kept := sorted({resource.name for resource in self._to_keep}):
             print_message(f"done: {self._project} is deleted, except for {', '.join(kept)}")
         else:
