@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from rosterd_ctl.checks import stale_volumes
+from rosterd_ctl.checks import owners, stale_volumes
 from rosterd_ctl.checks.finding import Finding
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
@@ -30,6 +30,7 @@ def findings(proposal: Proposal, artifacts: Artifacts) -> Iterator[Finding]:
         yield from _evicted_snapshots(proposal, artifacts.hosts)
     yield from stale_volumes.findings(proposal.plan, artifacts)
     yield from _unwritable_paths(proposal, artifacts)
+    yield from owners.findings(proposal, artifacts)
     yield from _withheld_proxy(proposal, artifacts.hosts[0])
 
 

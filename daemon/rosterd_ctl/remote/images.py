@@ -95,9 +95,14 @@ def opened(engine: Engine, image: str) -> Iterator[str]:
         engine.api.remove_container(container, v=True, force=True)
 
 
+def user_name(engine: Engine, image: str, user: str) -> str:
+    """Return the `USER[:GROUP]` of the Compose file, or else of the image; empty if neither has one."""
+    return user or (engine.inspect_image(image)["Config"] or {}).get("User", "")
+
+
 def ids_of_user(engine: Engine, image: str, user: str) -> tuple[int, int]:
     """Return the uid and gid with which an image runs. `user` is that of the Compose file, if it has one."""
-    user = user or (engine.inspect_image(image)["Config"] or {}).get("User", "")
+    user = user_name(engine, image, user)
     if not user:
         return 0, 0
     with opened(engine, image) as container:

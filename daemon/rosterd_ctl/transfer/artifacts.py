@@ -40,7 +40,7 @@ class Artifacts:
     def require(self, definitions: Definitions, services: Sequence[Service]) -> None:
         """Raise Refused if an image or a file that these services need is lost."""
         for service in services:
-            self._find_image(service.image)
+            self.find_image(service.image)
             for _, mount in self._files_of(definitions, service):
                 self._find_files(mount)
 
@@ -49,7 +49,7 @@ class Artifacts:
         user = service.definition.get("user", "")
         key = (service.image.fingerprint, user)
         if key not in self._users:
-            self._users[key] = images.ids_of_user(*self._find_image(service.image), user)
+            self._users[key] = images.ids_of_user(*self.find_image(service.image), user)
         return self._users[key]
 
     def send(self, definitions: Definitions, services: Sequence[Service]) -> None:
@@ -64,7 +64,7 @@ class Artifacts:
             engines = {
                 host.name: hosts[host.name].engine for name in users for host in definitions.placement.hosts[name]
             }
-            source, reference = self._find_image(image)
+            source, reference = self.find_image(image)
             is_host = any(source is host.engine for host in self.hosts)
             source.tag(reference, f"{RELEASE_IMAGES if is_host else SENT_IMAGES}:{self._project}.{fingerprint}")
             images.send(
@@ -102,7 +102,7 @@ class Artifacts:
                 if placed.source == shipped_path(self._project, mount):
                     yield host, mount
 
-    def _find_image(self, image: Image) -> tuple[Engine, str]:
+    def find_image(self, image: Image) -> tuple[Engine, str]:
         """Return an engine that has an image, and its name there. Raises Refused."""
         if image.fingerprint in self.built:
             return self.local(), self.built[image.fingerprint]
