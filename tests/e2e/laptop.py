@@ -15,6 +15,7 @@ import psutil
 from testbed.containers.hosts import Host, attempt
 from testbed.containers.quick_start import build
 from testbed.containers.workstation import Workstation
+from tests.e2e.terminal import terminal
 
 PROJECTS = Path(__file__).with_name("projects")
 WITHIN_S = 400
@@ -73,6 +74,11 @@ class Checkout:
         print(f"$ {commands}{done.stdout}")  # noqa: T201
         assert done.returncode == exit_code
         return done.stdout
+
+    def paste_and_agree_to_down(self, commands: str, exit_code: int = 0) -> str:
+        """Paste commands at a terminal, and say no to any question but that of `down`."""
+        with terminal(lambda question: "y" if "its volumes stay" in question else "n") as device:
+            return self.paste(f"exec <>{device}\n{commands}", exit_code)
 
     @contextmanager
     def at(self, arguments: str, words: str):

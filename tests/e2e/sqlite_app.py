@@ -13,7 +13,7 @@ from pathlib import Path
 VERSION = int(Path("/VERSION").read_text())
 BROKEN = 9
 
-database = sqlite3.connect("/db/app.db", isolation_level=None)
+database = sqlite3.connect(os.environ.get("DATABASE", "/db/app.db"), isolation_level=None)
 database.execute("PRAGMA journal_mode=WAL")
 database.execute("PRAGMA wal_autocheckpoint=20")
 (schema,) = database.execute("PRAGMA user_version").fetchone()

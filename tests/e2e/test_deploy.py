@@ -28,6 +28,13 @@ ONCE = {"condition": "service_completed_successfully"}
 IMAGE = "${IMAGE:-my-app}"
 WIKI = "wiki.example.org"
 FLAKY = {"environment": {"FAILS": "${FAILS:-0}"}, "volumes": ["../flaky_app.py:/app/plain.py:ro"]}
+SQLITE_DOCKERFILE = """FROM rosterd-registrar
+RUN install -d -o 1000 /app && echo 1 >/VERSION
+COPY sqlite_app.py /app/
+USER 1000
+HEALTHCHECK NONE
+ENTRYPOINT ["python", "/app/sqlite_app.py"]
+"""
 
 
 def step(code: str, **rest: object) -> dict[str, object]:
@@ -276,19 +283,42 @@ def test_script_refuses_or_names_what_would_go_wrong(lab: Lab, web: Host) -> Non
     assert "worker will stay" in messages
 
 
+def interrupt_a_large_copy(web: Host, site: Uploads) -> None:
+    volume = web.folder / "data/volumes/album_files/_data"
+    site.python("open('/uploads/film', 'w').truncate(3 * 2**30)")
+    deploy = "echo $$ >group; exec rosterctl deploy --yes --copy-data"
+    with ThreadPoolExecutor() as threads:
+        run = threads.submit(site.run, f"env --default-signal setsid --wait sh -c {shlex.quote(deploy)}", 1)
+        until(lambda: any(volume.rglob("film")) or run.done(), "the copy to begin")
+        site.run("kill -INT -$(cat group)")
+        assert run.result().endswith(" is undone\n")
+    until(lambda: not any(volume.iterdir()), "the end of the partial copy")
+    site.python("import os; os.remove('/uploads/film')")
+
+
 @pytest.mark.stored_data
 def test_stored_files_are_named_and_carried_into_their_new_volume(web: Host) -> None:
     site = Uploads(web, "album")
-    site.define(user="1234")
+    site.define(user="1234", init=True)
     site.deploy()
     site.make_folder()
     site.store("a", "1")
     site.define(user="1234", image="other-app")
     assert ": /uploads [lost-files]" in site.run("rosterctl deploy --accept variables", exit_code=2)
+    (question,) = site.answer("rosterctl down >log 2>&1", lambda: "n", exit_code=2)
+    assert ": /uploads [lost-files]" in question
 
-    site.define(user="1234", volumes=["files:/uploads"])
+    site.define(user="99", volumes=["files:/uploads"])
     assert "[covered-files]" in site.deploy("--new-data", exit_code=2)
-    site.deploy("--copy-data")
+    assert "[unwritable-path]" in site.deploy("--copy-data --dry-run")
+
+    site.define(user="1234", volumes=["files:/uploads"], environment={"QUESTION": "1"})
+    interrupt_a_large_copy(web, site)
+    assert site.files() == ["a=1"]
+
+    # The folder is empty at the plan, and gets its file while the deploy asks about the variable.
+    site.python("import os; os.remove('/uploads/a')")
+    site.answer("rosterctl deploy --copy-data --watch 0", lambda: site.store("a", "1") or "y")
     site.store("a", "2")
     site.store("b", "3")
     assert site.files() == ["a=12", "b=3"]
@@ -310,6 +340,28 @@ def test_late_mounts_get_a_live_file_and_the_files_of_an_outer_volume(web: Host)
     assert site.deploy(exit_code=2).count("[covered-files]") == 2
     site.deploy("--copy-data")
     assert site.python(read) == "live upload\n"
+
+
+@pytest.mark.stored_data
+def test_recipe_gives_a_database_with_an_open_wal_a_folder_of_its_own(lab: Lab, web: Host) -> None:
+    site = Uploads(web, "wal")
+    keys = {"image": "wal-app", "build": ".", "labels": ["rosterd.hosts=wal", "rosterd.port=8000"]}
+    site.define(**keys, environment={"DATABASE": "/app/db.sqlite3"})
+    shutil.copy(Path(__file__).with_name("sqlite_app.py"), web.home / "wal")
+    (web.home / "wal" / "Dockerfile").write_text(SQLITE_DOCKERFILE)
+    site.deploy()
+    write = "curl -fsS -m 40 --noproxy '*' -d '' -H 'Host: wal' 'http://127.0.0.1/[1-3]'"
+    site.run(write)
+
+    site.define(**keys, environment={"DATABASE": "/data/db.sqlite3"}, volumes=["files:/data"])
+    (recipe,) = printed("data.md#sqlite-with-a-wal", "sh")
+    recipe = recipe.replace("shop-web-1", "wal-app-1").replace("shop_sqlite", "wal_files").replace("shop", "wal")
+    site.run(recipe.replace("app/db", "app/mistyped"))
+    until_served(lab, web, 1, "wal")
+    site.run(recipe)
+    assert "[unwritable-path]" not in site.deploy()
+    site.run(write)
+    assert lab.stranger.get(web.address, "wal/").body == "1 ok 6"
 
 
 @pytest.mark.stored_data

@@ -102,7 +102,7 @@ def test_postgres_is_upgraded_and_then_moved(team):
     apply_diff(shop, MOVE)
     assert "--copy-data" in shop.run("deploy --yes", 2)
     with visitors(team, SHOP):
-        shop.paste(move)
+        shop.paste_and_agree_to_down(move)
     assert (containers(team.web1, "shop", "db"), containers(team.web2, "shop", "db")) == ([], ["shop-db-1"])
     assert sql(shop, items) == before.replace("PostgreSQL 15", "PostgreSQL 17")
     shop.paste(delete.replace("shop_db", "shop_db17"))
@@ -116,11 +116,11 @@ def upgrade(team):
     make, load, delete = printed(UPGRADE, "sh")
     old_file = (shop.folder / "compose.yaml").read_text()
     apply_diff(shop, UPGRADE)
-    assert "docs/guide/data.md" in shop.paste(make, 2), "the file was edited too early"
+    assert "docs/guide/data.md" in shop.paste_and_agree_to_down(make, 2), "the file was edited too early"
     shop.write("compose.yaml", old_file)
 
     with visitors(team, SHOP):
-        shop.paste(make)
+        shop.paste_and_agree_to_down(make)
         apply_diff(shop, UPGRADE)
         whole = dump.read_bytes()
         dump.write_bytes(whole[: len(whole) // 2])
@@ -147,20 +147,20 @@ def test_site_moves_with_its_folder_after_a_cut_copy(team):
     notes.write("data/development.db", "")
     arriving = web2.folder / NOTES_FOLDER.removeprefix("/var/lib/")
     with visitors(team, NOTES):
-        notes.paste(move.partition("&& rosterctl deploy")[0] + "&& true")
+        notes.paste_and_agree_to_down(move.partition("&& rosterctl deploy")[0] + "&& true")
         with notes.at("deploy --copy-data", f"copying {NOTES_FOLDER}") as process:
             until(lambda: next(arriving.rglob("large"), None), "a part of the copy", every_s=0.01)
             sender_of(process).kill()
         assert not containers(web2, "notes")
         assert notes.outcomes() == ["kept"]
         until(lambda: len(listing(web2, NOTES_FOLDER)) == 1, "the cut copy to be cleared")
-        notes.paste(move)
+        notes.paste_and_agree_to_down(move)
     assert web2.docker("exec", "notes", "sh", "-ec", files) == before
     assert listing(web2, NOTES_FOLDER) == listing(web1, NOTES_FOLDER)
     print(*listing(web2, NOTES_FOLDER), before, sep="\n")  # noqa: T201
 
     notes.edit("{hosts: [ssh://web2]}", "{hosts: [ssh://web1]}")
-    assert "is not overwritten" in notes.paste(move, 2), "web1 has the old copy"
+    assert "is not overwritten" in notes.paste_and_agree_to_down(move, 2), "web1 has the old copy"
     assert team.status(NOTES) == 200
     notes.run("down --yes")
     assert team.status(NOTES) == 404
@@ -177,7 +177,7 @@ def test_failed_move_of_postgres_is_given_up(team):
     with visitors(team, SHOP):
         apply_diff(shop, MOVE)
         shop.edit("[./manage.py, migrate]", "[./manage.py, fail]")
-        shop.paste(move, 1)
+        shop.paste_and_agree_to_down(move, 1)
         shop.write("compose.yaml", old_file)
         assert "attention: db returns" in shop.run("deploy", 2), "Postgres runs on the copy"
         shop.run("deploy --yes")
@@ -198,7 +198,7 @@ def test_move_of_postgres_that_cannot_start_is_given_up(team):
     with visitors(team, SHOP):
         apply_diff(shop, MOVE)
         shop.edit("image: postgres:17", "image: postgres:17\n    entrypoint: [sh, -c, exit 1]")
-        shop.paste(move, 1)
+        shop.paste_and_agree_to_down(move, 1)
         team.web2.docker("volume", "rm", "shop_db")
         shop.write("compose.yaml", old_file)
         shop.run("deploy")
@@ -219,14 +219,14 @@ def test_dry_run_finds_the_obstacles_and_a_read_only_volume_moves(team):
     move = printed(MOVE, "sh")[0].replace("shop.example.org", "books.example.org")
 
     books.edit("{hosts: [ssh://web1]}", "{hosts: [ssh://web2]}")
-    refusal = books.paste(move, 2)
+    refusal = books.paste_and_agree_to_down(move, 2)
     assert "web2 lacks /run/title" in refusal
     assert "/run/localtime on web2 has other data" in refusal
     assert team.status("books.example.org/") == 200
 
     web2.run("echo Livros >/run/title")
     books.edit("/etc/localtime", "/etc/localtime:ro")
-    books.paste(move)
+    books.paste_and_agree_to_down(move)
     found = web2.docker("exec", "books", "sh", "-c", "ls /library; cat /etc/title /etc/localtime")
     assert found.split() == ["a", "b", "c", "Livros", "Lisbon"]
     books.run("down --volumes --yes --confirm books")

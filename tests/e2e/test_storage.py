@@ -39,10 +39,10 @@ def test_a_volume_of_another_user_is_handed_over_only_while_it_is_empty(web: Hos
     site = Uploads(web, "other-user")
     for user in "99", "1234":
         site.define(user=user, volumes=["files:/uploads"])
-        site.deploy()
+        assert "[unwritable-path]" not in site.deploy()
     site.python("open('/uploads/a', 'w')")
     site.define(user="77", volumes=["files:/uploads"])
-    site.deploy()
+    assert "[unwritable-path]" in site.deploy()
     assert site.python("import os; print(os.stat('/uploads').st_uid)") == "1234\n"
 
 
@@ -105,3 +105,31 @@ def test_a_single_file_is_copied_without_a_journal_and_nothing_is_overwritten(we
     site.store("a", "!")
     assert ((web.home / "my db/r&d.db").read_text(), (used / "a").read_text()) == ("ours!", "theirs")
     assert owner_and_mode(used) == (0, 0o750)
+
+
+def test_mounts_that_need_no_copy_get_the_new_images_files_and_their_owner(web: Host) -> None:
+    site = Uploads(web, "needless")
+    site.define()
+    site.deploy()
+    site.define(user="1234", volumes=["files:/uploads"])
+    assert "[unwritable-path]" not in site.deploy("--copy-data")
+    site.store("a", "1")
+
+    site.define(volume={"name": "needless_code"}, user="1234", volumes=["files:/app"])
+    output = site.deploy("--copy-data")  # the app starts only if its code is in the volume
+    assert ("[unwritable-path]" in output, "copying" in output) == (True, False)
+
+
+def test_file_from_after_a_restart_is_a_question_unless_the_output_is_in_a_file(web: Host) -> None:
+    site = Uploads(web, "asked")
+    for image in ("my-app", "other-app"):
+        site.define(image=image)
+        site.deploy()
+    web.docker("restart", "asked-app-2")
+    site.python("open('/app/app.db', 'w').write('rows')")
+    site.define()
+    for command in ("deploy", "rollback", "restart"):
+        (question,) = site.answer(f"rosterctl {command}", lambda: "n", exit_code=2)
+        assert ": /app/app.db [lost-files]" in question
+    assert site.answer("rosterctl deploy --watch 0 --accept variables >log 2>&1", lambda: "n") == []
+    assert ": /app/app.db [lost-files]" in site.run("cat log")

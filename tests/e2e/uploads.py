@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from testbed.containers.hosts import Host
 from tests.e2e.readme import PYTHON, containers, write_project
+from tests.e2e.terminal import terminal
 
 _LIST = """import pathlib
 for path in sorted(pathlib.Path('/uploads').iterdir()):
@@ -27,6 +30,18 @@ class Uploads:
 
     def deploy(self, options: str = "", exit_code: int = 0) -> str:
         return self.run(f"rosterctl deploy --yes --watch 0 {options}", exit_code)
+
+    def answer(self, script: str, answer: Callable[[], str], exit_code: int = 0) -> list[str]:
+        """Run a script at a terminal, and return the questions that it has asked there."""
+        questions = []
+
+        def note(question: str) -> str:
+            questions.append(question)
+            return answer()
+
+        with terminal(note) as device:
+            self.run(f"exec <>{device}; {script}", exit_code)
+        return questions
 
     def python(self, code: str, replica: int = 0, user: str = "", service: str = "app") -> str:
         container = containers(self._host, self._name, service)[replica]

@@ -183,6 +183,17 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
     "needs a Docker host; tests/e2e/test_deploy.py has one": (
         "rosterctl deploy --accept variables",
         "rosterctl deploy --copy-data",
+        (
+            "old=shop-web-1 volume=shop_sqlite "
+            '  && docker volume create --label com.docker.compose.project=shop "$volume" '
+            "  && folder=$(docker volume inspect --format '{{.Mountpoint}}' \"$volume\") "
+            '  && rmdir "$folder" && mkdir "$folder" '
+            '  && docker stop "$old" '
+            '  && docker cp "$old:/app" - | tar -xC "$folder" --numeric-owner '
+            "--strip-components=1 --wildcards 'app/db.sqlite3*' "
+            '  && chown --reference="$folder/db.sqlite3" "$folder" '
+            '  && echo copied || docker start "$old"'
+        ),
     ),
     "needs the reader's project and its Docker hosts": (
         "docker stop shop-web-1 shop-web-2",
@@ -246,7 +257,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         (
             "rosterctl deploy --copy-data --dry-run "
             "  && rosterctl maint --service shop.example.org "
-            "  && rosterctl down --keep-names --yes "
+            "  && rosterctl down --keep-names "
             "  && rosterctl deploy --copy-data "
             "  && rosterctl ready --service shop.example.org"
         ),
@@ -254,11 +265,11 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         (
             "rosterctl deploy --dry-run db "
             "  && rosterctl maint --service shop.example.org "
-            "  && rosterctl down --keep-names --yes "
+            "  && rosterctl down --keep-names "
             "  && rosterctl deploy db "
             "  && (umask 077 && rosterctl exec db pg_dump -U postgres -Fc >~/upgrade.new "
             "&& mv ~/upgrade.new ~/upgrade.dump) "
-            "  && rosterctl down --keep-names --yes"
+            "  && rosterctl down --keep-names"
         ),
         (
             "rosterctl deploy db "
