@@ -32,6 +32,7 @@ IN_CI = os.environ.get("CI") == "true"
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--forks", type=int, default=0, help="run the tests in so many forks, unless -n or --pdb is given")
+    parser.addoption("--first-cases", action="store_true", help="run only the first case of each parametrized test")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -87,8 +88,10 @@ def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest
     return _refuse_skip(report)
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Take the long tests first."""
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Apply `--first-cases`, and take the long tests first."""
+    if config.option.first_cases:
+        _deselect_further_cases(config, items)
     long_ones_first(items)
 
 
@@ -99,6 +102,19 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> FilesAndL
         return None
     config.option.loadscopereorder = False
     return FilesAndLongTests(config, log)
+
+
+def _deselect_further_cases(config: pytest.Config, items: list[pytest.Item]) -> None:
+    first: dict[str, pytest.Item] = {}
+    further = []
+    for item in items:
+        test = item.nodeid.partition("[")[0]
+        if test in first:
+            further.append(item)
+        else:
+            first[test] = item
+    config.hook.pytest_deselected(items=further)
+    items[:] = first.values()
 
 
 def _refuse_skip(report: Report) -> Report:

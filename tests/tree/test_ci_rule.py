@@ -56,6 +56,14 @@ def test_stalls_once(agent):
 def test_after(agent):
     assert agent["runs"] and len(made) == 2
 """
+WITH_CASES = """
+import pytest
+
+@pytest.mark.parametrize("number", [1, 2, 3])
+def test_cases(number): assert number == 1
+
+def test_plain(): ...
+"""
 
 SKIPPED = {"test_mark.py": SKIPPED_TEST, "test_fixture.py": SKIPPED_IN_SETUP, "test_module.py": SKIPPED_MODULE}
 
@@ -97,6 +105,11 @@ def test_expected_failure_is_allowed_in_ci(tmp_path: Path) -> None:
     result = run(tmp_path, {"test_suite.py": EXPECTED_TO_FAIL}, ci="true")
     assert result.returncode == 0
     assert "1 xfailed" in result.stdout
+
+
+def test_first_cases_leave_out_no_whole_test(tmp_path: Path) -> None:
+    result = run(tmp_path, {"test_a.py": WITH_CASES, "test_b.py": WITH_CASES}, "--first-cases", ci="true")
+    assert " 4 passed, 4 deselected" in result.stdout
 
 
 def test_failed_test_does_not_spoil_the_next_one(tmp_path: Path) -> None:
