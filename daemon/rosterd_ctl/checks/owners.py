@@ -7,12 +7,14 @@ from collections.abc import Iterator
 from rosterd_ctl.checks.finding import Finding
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
+from rosterd_ctl.checks.stored_files import mount_around
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.project.model import Kind, Mount, Service, Storage
 from rosterd_ctl.remote import images
+from rosterd_ctl.remote.container_files import find_file
 from rosterd_ctl.remote.engine import ignore_failure
 from rosterd_ctl.remote.hosts import host_named
-from rosterd_ctl.remote.running import HostState
+from rosterd_ctl.remote.running import Container, HostState
 from rosterd_ctl.remote.storage import Entry, read_entry, read_source
 from rosterd_ctl.transfer.artifacts import Artifacts
 
@@ -62,11 +64,18 @@ class _Writer:
             if copy.example:
                 return
         if self._old and target in self._old.mounts:
-            is_sent_anew = storage is Storage.SEEDED and self._old.mounts[target].source in self._state.untouched
-            if not is_sent_anew and engine.api.inspect_container(self._old.id)["Config"].get("User") != self._user:
-                yield target, read_entry(engine, self._old.id, target)
+            yield from self._content_of_other_user(self._old, self._old.mounts[target])
         elif storage is Storage.VOLUME and not mount.options.get("subpath") and not self._is_moved:
             yield target, self._new_volume(mount)
+
+    def _content_of_other_user(self, old: Container, mount: Mount) -> Iterator[tuple[str, Entry | None]]:
+        """Yield a present mount and one of its files, if the old container runs as another user."""
+        engine, is_sent_anew = self._host.engine, mount.source in self._state.untouched
+        if is_sent_anew or engine.api.inspect_container(old.id)["Config"].get("User") == self._user:
+            return
+        yield mount.target, read_entry(engine, old.id, mount.target)
+        if file := find_file(engine, old.id, mount.target, lambda path: mount_around(path, old) is mount):
+            yield file, read_entry(engine, old.id, file)
 
     def _new_volume(self, mount: Mount) -> Entry | None:
         """Return what a volume has, or else the folder of the image from which Docker fills it."""
