@@ -72,7 +72,8 @@ class MissingSearch:
         try:
             stored = await asyncio.to_thread(self._file.read)
             self._stored = stored or []
-            self._stored_restarted = await asyncio.to_thread(self._restarted_file.read) or frozenset()
+            restarted = await asyncio.to_thread(self._restarted_file.read)
+            self._stored_restarted = restarted or frozenset()
         except (OSError, ValueError) as error:
             self._log_file_error(error)
         self._missing = MissingMachines(self._stored, self._stored_restarted)
