@@ -21,7 +21,7 @@ from rosterd_ctl.commands import needs
     "opened",
     metavar="PROJECT",
     multiple=True,
-    help="After a balancer's loss, open this project too; * for all",
+    help="Serve this project again, which a balancer's loss has closed; * for all",
 )
 @click.option("--rebuild", is_flag=True, help="Build rosterd's images anew, with Debian's security updates")
 @click.option("--dry-run", is_flag=True, help="Print the plan, check the settings, and change nothing on the hosts")

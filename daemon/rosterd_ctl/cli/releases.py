@@ -156,7 +156,7 @@ def rollback(
 @_release_options
 @click.option("--no-deps", is_flag=True, help="Do not restart the services whose depends_on has `restart: true`")
 def restart(*, services: Sequence[str], no_deps: bool, **options: Any) -> None:  # noqa: ANN401
-    """Restart the sites and workers, as the kept release has them.
+    """Restart the sites and workers in the version that is released.
 
     They get new containers, as in a deploy, but nothing comes from the checkout. A service with data restarts only if
     it is named, and keeps its container. No migration runs.
@@ -191,7 +191,7 @@ def snapshots() -> None:
 @yes_option
 @click.option("--no-start", is_flag=True, help="Leave the site stopped, for a rollback")
 def restore_snapshot(*, number: int, yes: bool, no_start: bool) -> None:
-    """Give a site the data of a snapshot, which takes later writes back.
+    """Replace a site's data with a snapshot, which lacks all later writes.
 
     It names the snapshot's age, and asks. The replaced data becomes a snapshot too. The exit code is 1 if the site
     does not serve afterwards.
