@@ -359,7 +359,8 @@ def test_recipe_gives_a_database_with_an_open_wal_a_folder_of_its_own(lab: Lab, 
     site.run(recipe.replace("app/db", "app/mistyped"))
     until_served(lab, web, 1, "wal")
     site.run(recipe)
-    assert "[unwritable-path]" not in site.deploy()
+    output = site.deploy("--copy-data --accept uncopied-files")
+    assert not [check for check in ("unwritable-path", "unfilled-mount", "drift") if check in output]
     site.run(write)
     assert lab.stranger.get(web.address, "wal/").body == "1 ok 6"
 

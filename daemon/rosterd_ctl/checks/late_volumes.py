@@ -34,6 +34,8 @@ class Covered:
     """One of the files; empty if none is known so far."""
     has_content: bool = False
     """The storage has files already."""
+    stays_missing: bool = False
+    """The container is stopped, and has no such path."""
     remaps_owners: bool = False
     """The engine does, so it cannot give a usable copy."""
     journal: str = ""
@@ -84,7 +86,7 @@ def being_saved(found: Sequence[Covered]) -> dict[str, list[str]]:
 def decide(proposal: Proposal, found: Sequence[Covered], *, copies_data: bool) -> tuple[list[LateCopy], list[Finding]]:
     """Return the copies that the release has to make, and a finding for each other case."""
     copies, findings = [], []
-    for covered in _one_for_all_replicas(found):
+    for covered in _one_for_all_replicas([each for each in found if not each.stays_missing]):
         obstacle = next(_obstacles(proposal, covered, found), "")
         if copies_data and not obstacle and not covered.has_content:
             copies.append(_copy_of(proposal, covered))
@@ -94,6 +96,7 @@ def decide(proposal: Proposal, found: Sequence[Covered], *, copies_data: bool) -
             findings.append(_choice_of_content(proposal, covered, copies_data=copies_data, can_copy=not obstacle))
         else:
             findings.append(_refusal(proposal, covered, obstacle))
+    copies.sort(key=lambda copy: copy.is_file)  # Ctrl-C in a large folder then leaves no outdated database
     return copies, findings
 
 

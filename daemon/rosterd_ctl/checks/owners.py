@@ -94,7 +94,7 @@ class _Writer:
         fact = f"its user {uid} cannot write {path} on {self._state.name}, which belongs to user {entry.owner[0]}"
         copy = self._copies.get(mount.target)
         if (copy and copy.example) or (self._old and mount.target in self._old.mounts):
-            remedy = f"run {chown} after this release. If the new version needs that to start, run it before"
+            remedy = f"run {chown} just before this release, and again after it"
         else:
             remedy = f"run {chown} after this release. For an empty volume, a `chown` in the Dockerfile does the same"
         return Finding(Check.UNWRITABLE_PATH, name, fact, remedy)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 from rosterd_ctl import log
@@ -67,7 +68,8 @@ class Report:
             if any(self._levels[finding] is Level.ASK_ALWAYS for finding in unanswered):
                 raise Refused(f"nothing was changed, and --yes does not agree to this: to lose those files, {way}")
             raise Refused(f"nothing was changed: to agree, {way}")
-        ask_to_go_on([f"attention: {finding}" for finding in merged(unanswered)])
+        # The plan has the remedies.
+        ask_to_go_on([f"attention: {replace(finding, remedy='')}" for finding in merged(unanswered)])
 
     # --- notes -----------------------------------------------------------------------------------------------------
 

@@ -13,7 +13,7 @@ from rosterd_ctl.hints import docker_on
 from rosterd_ctl.project.model import Kind, Service
 from rosterd_ctl.remote.running import Container, HostState
 from rosterd_ctl.remote.serving import Serving
-from rosterd_ctl.state.drift import describe_restored, drift
+from rosterd_ctl.state.drift import describe_restored, describe_stopped, drift
 from rosterd_ctl.state.history import History
 
 _RUN_BY_COMPOSE: Final = ("pre_start", "post_start", "pre_stop", "models", "provider", "use_api_socket")
@@ -57,9 +57,10 @@ def _drift(proposal: Proposal) -> Iterator[Finding]:
     request, hosts, history = proposal.request, proposal.hosts, proposal.history
     restarted = request.named if request.is_restart else ()
     rolled_back = proposal.created if request.is_rollback else ()
-    advised_rollbacks = {describe_restored(service.name, hosts, history) for service in rolled_back}
+    needless = {describe_restored(service.name, hosts, history) for service in rolled_back}
+    needless.update(map(describe_stopped, proposal.created_names))
     for difference in drift(hosts, history, skipped=restarted):
-        if difference not in advised_rollbacks:
+        if difference not in needless:
             yield Finding(Check.DRIFT, "", difference)
 
 

@@ -200,7 +200,7 @@ def _locations(proposal: Proposal, service: Service, host: HostState) -> Iterato
         elif is_created and (device := proposal.project.device_of(mount)):
             yield Finding(Check.DATA_LOCATION, "", f"the volume {mount.source} lies at {device} on {host.name}")
         elif is_created and mount.storage is Storage.DATA:
-            yield Finding(Check.DATA_LOCATION, "", f"the folder {mount.source!r} is data, and lies at {where}")
+            yield Finding(Check.DATA_LOCATION, "", f"the path {mount.source!r} is data, and lies at {where}")
         elif mount.storage is Storage.SEEDED and placed.source != shipped_path(proposal.project.name, mount):
             fact = f"{mount.source} is not sent, since an app may have written {where}"
             remedy = "to send it, add :ro" if mount.is_named_as_configuration else ""

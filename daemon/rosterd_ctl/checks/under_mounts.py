@@ -19,6 +19,7 @@ from rosterd_ctl.remote.engine import ignore_failure
 from rosterd_ctl.remote.hosts import Host, host_named
 from rosterd_ctl.remote.journals import open_journal
 from rosterd_ctl.remote.running import Container
+from rosterd_ctl.remote.storage import read_entry
 from rosterd_ctl.transfer.data import has_content
 
 
@@ -72,4 +73,8 @@ def _with_details(covered: Covered, project: Project, hosts: Sequence[Host]) -> 
     if covered.is_file:
         with ignore_failure("the copy itself looks again", HTTPError):
             journal = open_journal(host, covered.container, covered.mount.target)
+    if not covered.example and not covered.container.is_running:
+        with ignore_failure("the copy itself looks again", HTTPError):
+            entry = read_entry(host.engine, covered.container.id, covered.mount.target)
+            covered = replace(covered, stays_missing=entry is None)
     return replace(covered, has_content=is_used, remaps_owners=remaps_owners, journal=journal)

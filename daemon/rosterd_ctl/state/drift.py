@@ -63,6 +63,10 @@ def describe_partly_down() -> str:
     return f"the project is partly down: {down} removes the rest, and {deploy} then starts it again"
 
 
+def describe_stopped(service: str) -> str:
+    return f"{service} is not running: {rosterctl('restart', service)} starts it"
+
+
 def describe_retired(container: Container, host: str) -> str:
     state = "still runs" if container.is_running else "is left of"
     return f"{container.name} on {host} {state} {container.origin}, and is retired: {rosterctl('deploy')} removes it"
@@ -109,7 +113,7 @@ def _missing_containers(service: str, hosts: Sequence[HostState], history: Histo
     if advice := describe_restored(service, hosts, history):
         yield advice
     elif not serving and any(host.of(service) for host in hosts):
-        yield f"{service} is not running: {rosterctl('restart', service)} starts it"
+        yield describe_stopped(service)
     elif not serving:
         yield f"{service} is not running: {rosterctl('deploy')} starts it"
     elif lacking := sorted((expected & reached) - serving):
