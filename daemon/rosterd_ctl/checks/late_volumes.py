@@ -93,7 +93,9 @@ def decide(proposal: Proposal, found: Sequence[Covered], *, copies_data: bool) -
         elif not covered.example or (covered.is_cache and not copies_data):
             findings.append(_warning(proposal, covered, obstacle))
         elif covered.has_content:
-            findings.append(_choice_of_content(proposal, covered, copies_data=copies_data, can_copy=not obstacle))
+            findings.append(
+                _choice_of_content(proposal, covered, found, copies_data=copies_data, can_copy=not obstacle)
+            )
         else:
             findings.append(_refusal(proposal, covered, obstacle))
     copies.sort(key=lambda copy: copy.is_file)  # Ctrl-C in a large folder then leaves no outdated database
@@ -154,7 +156,9 @@ def _refusal(proposal: Proposal, covered: Covered, obstacle: str) -> Finding:
     return Finding(Check.COVERED_FILES, covered.container.service, fact, "\n".join(remedies))
 
 
-def _choice_of_content(proposal: Proposal, covered: Covered, *, copies_data: bool, can_copy: bool) -> Finding:
+def _choice_of_content(
+    proposal: Proposal, covered: Covered, found: Sequence[Covered], *, copies_data: bool, can_copy: bool
+) -> Finding:
     """Return the finding for storage that has files too. After a failed attempt, either side may have later writes."""
     place, service, named = covered.place, covered.container.service, proposal.request.named
     if place.is_volume:
@@ -173,7 +177,11 @@ def _choice_of_content(proposal: Proposal, covered: Covered, *, copies_data: boo
         return Finding(Check.REPLACED_FILES, service, fact, keep_files)
     keep_storage = rosterctl("deploy", "--accept", Check.REPLACED_FILES.id, *named)
     fact = f"{covered.mount.target} is not copied, since {place} has content, which is never overwritten"
-    remedy = f"{keep_files}\nTo go on with that content, and lose the container's files there, run {keep_storage}"
+    if any(other.example and not other.has_content for other in found):  # that deploy would be refused
+        way = f"copy the other new mounts by hand, as in {_GUIDE}"
+    else:
+        way = f"run {keep_storage}"
+    remedy = f"{keep_files}\nTo go on with that content, and lose the container's files there, {way}"
     return Finding(Check.BLOCKED_COPY, service, fact, remedy)
 
 

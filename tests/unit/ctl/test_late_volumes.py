@@ -201,7 +201,13 @@ def test_undo_returns_to_the_same_container_and_names_the_copy(world):
     assert (command.exit_code, world.web1.docker.running("web")) == (1, [old])
     assert "shop_uploads on web1" in command.output.rpartition("now:")[2]
     assert is_refused(world.deploy(copies_data=True), "blocked-copy")
+    assert "--accept replaced-files`" in world.command.output
     assert is_refused(world.deploy(), "replaced-files")
+
+    store(world, "/app/more/b.png")
+    world.services["web"]["volumes"].append(bind("./more", "/app/more"))
+    assert is_refused(world.deploy(copies_data=True), "blocked-copy")
+    assert "--accept replaced-files`" not in world.command.output, "that command would be refused"
 
 
 def test_worker_that_a_warden_has_taken_back_keeps_its_later_files(world):
