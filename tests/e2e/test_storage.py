@@ -125,7 +125,7 @@ def test_file_from_after_a_restart_is_a_question_unless_the_output_is_in_a_file(
     for image in ("my-app", "other-app"):
         site.define(image=image)
         site.deploy()
-    web.docker("restart", "asked-app-2")
+    web.run("sleep 2; docker restart asked-app-2")  # an earlier start would count as that of the release
     site.python("open('/app/app.db', 'w').write('rows')")
     site.define()
     for command in ("deploy", "rollback", "restart"):
