@@ -53,7 +53,8 @@ def check_down(session: Session) -> list[Finding]:
     for ending in endings:
         facts = wal_warnings(ending.host, [ending.container])
         findings += [Finding(Check.SQLITE_WAL, ending.container.service, fact, WAL_REMEDY) for fact in facts]
-    return findings
+    consent = session.consent(Command.DEPLOY)  # the file accepts a warning for every command
+    return [finding for finding in findings if not consent.is_meant(finding)]
 
 
 def _removed_by_release(session: Session, proposal: Proposal, saved: Mapping[str, Sequence[str]]) -> Iterator[Ending]:

@@ -136,6 +136,24 @@ def test_files_that_0_9_has_missed_are_a_question_but_stop_no_script(world, type
         assert path in command.lines_of("lost-files")[0]
 
 
+def test_files_of_a_retired_container_are_a_question_even_with_nothing_to_do(world, type_in):
+    world.hosts = ["web1", "web2"]
+    world.deploy()
+    (retired,) = world.web2.docker.running("web")
+    retired.files["/app.db"] = retired.started_at + 100
+    world.web2.cut_off()
+    world.hosts = ["web1"]
+    world.build()
+    world.deploy()
+    world.web2.come_back()
+    for answer, exit_code in (("n", 2), ("", 0)):
+        type_in(answer)
+        command = world.deploy(yes=False, accepted=[Check.VARIABLES])
+        assert (command.exit_code, "lost-files" in command.ids) == (exit_code, True), command.output
+        assert (retired in world.web2.docker.all()) is bool(exit_code)
+    assert command.last_line == "nothing to do"
+
+
 def test_restart_hides_no_later_file_from_a_script(world):
     world.deploy()
     world.wait(100)
