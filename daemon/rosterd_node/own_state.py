@@ -26,7 +26,7 @@ from rosterd_node.membership import (
 )
 from rosterd_node.node_update import NodeUpdate
 from rosterd_node.tags import TagError
-from rosterd_node.verdicts import TIMED_OUT, Verdict, Waiter, WaitError, has_no_service
+from rosterd_node.verdicts import Verdict, Waiter, WaitError, has_no_service
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine, Mapping, Sequence
@@ -163,4 +163,4 @@ def wait_back(
 
 def require_none(problems: Sequence[str], consequence: str) -> None:
     if problems:
-        raise NotDoneError("\n".join([*problems, TIMED_OUT, consequence]))
+        raise NotDoneError("\n".join([*problems, consequence]))

@@ -78,7 +78,6 @@ NOT_SERVED = "does not serve it yet (if it has no service for this node: --skip-
 NO_BALANCER = (
     f"the agent knows no balancer, a member with the tag role=balancer: `{advice.journal('rosterd-agent')}` says why"
 )
-TIMED_OUT = "the wait has timed out"
 NO_SERVICE = "no balancer has a service in which this node is ready: see `match` in their settings"
 
 
@@ -168,9 +167,8 @@ def _unknown(verdicts: Mapping[str, Verdict], skipped: Collection[str]) -> Itera
 class WaitError(Exception):
     """A wait has timed out. `problems` says what is missing, by node."""
 
-    def __init__(self, problems: Mapping[str, Sequence[str]], *last_lines: str) -> None:
-        lines = (f"{name}: {'; '.join(missing)}" for name, missing in problems.items())
-        super().__init__("\n".join((*lines, *last_lines)))
+    def __init__(self, problems: Mapping[str, Sequence[str]]) -> None:
+        super().__init__("\n".join(f"{name}: {'; '.join(missing)}" for name, missing in problems.items()))
         self.problems = problems
 
 
@@ -235,9 +233,9 @@ class Waiter:
                 return await attempt()
             except retried as error:
                 left_s = began_at + within_s() - time.monotonic()
-                if left_s <= 0 and isinstance(error, WaitError) and within_s():
-                    raise WaitError(error.problems, TIMED_OUT) from None
                 if left_s <= 0:
+                    if within_s():  # before the error, since scripts read the cause from the last line
+                        self.show("the wait has timed out")
                     raise
                 lines = str(error).splitlines()
             for line in lines:

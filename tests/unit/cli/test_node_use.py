@@ -78,8 +78,16 @@ async def test_response_of_an_older_balancer_is_used_with_one_warning(serf: Fake
 async def test_skipped_older_balancer_counts_only_with_its_requests(serf: FakeAgent) -> None:
     add_balancer(serf, "lb1", b'{"serves": false, "sessions": 1}')
     await waiter(serf, "lb1").back(["web1"], 0, 0)
-    with pytest.raises(WaitError, match=r"lb1: 1 in progress\n.*timed out"):
-        await waiter(serf, "lb1").idle(["web1"], 0.01)
+    with pytest.raises(WaitError, match="lb1: 1 in progress"):
+        await waiter(serf, "lb1").idle(["web1"], 0)
+
+
+async def test_timeout_is_told_before_its_cause(serf: FakeAgent) -> None:
+    add_balancer(serf, "lb1", ServerUse(False, 0, "2 in progress"))
+    lines: list[str] = []
+    with pytest.raises(WaitError, match=r"^web1: lb1: 2 in progress$"):
+        await Cluster(AgentAccess(serf.rpc_address, None), lines.append).waiter.idle(["web1"], 0.01)
+    assert "timed out" in lines[-1]
 
 
 async def test_back_needs_a_service_and_a_check_that_began_after_the_command(serf: FakeAgent) -> None:
