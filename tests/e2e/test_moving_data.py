@@ -166,7 +166,6 @@ def test_site_moves_with_its_folder_after_a_cut_copy(team):
     assert team.status(NOTES) == 404
 
 
-@pytest.mark.release  # a volume moves below, and tests/unit/ctl/test_moving.py has the failures
 def test_failed_move_of_postgres_is_given_up(team):
     shop = team.shop
     old_file = documented("docs/guide/deploys.md", "yaml")[0]
