@@ -74,7 +74,7 @@ def _describe_places(service: str, searches: Sequence[_Search]) -> Finding:
     fact = f"what it has stored in no volume is deleted with its container: {first_of(places, _SHOWN_PLACES)}"
     remedy = (
         "There may be more, such as logs. Only a mount keeps files: see "
-        " docs/guide/data.md#keep-files-that-are-in-no-volume\n"
+        "docs/guide/data.md#keep-files-that-are-in-no-volume\n"
         "If a path may go, list it in the service's `x-rosterd: {accept: [PATH]}`"
     )
     check = Check.UNCOPIED_FILES if any(search.ending.is_thorough for search in searches) else Check.LOST_FILES

@@ -37,9 +37,9 @@ class Covered:
     stays_missing: bool = False
     """The container is stopped, and has no such path."""
     remaps_owners: bool = False
-    """The engine does, so it cannot give a usable copy."""
+    """The engine has `userns-remap`, so a copy would get the wrong owners."""
     journal: str = ""
-    """It has writes of the database at the mount."""
+    """The path of an open SQLite journal, if the mount is its database."""
 
     @property
     def is_cache(self) -> bool:
@@ -72,14 +72,17 @@ def new_mounts(proposal: Proposal) -> Iterator[tuple[HostState, Container, Mount
 
 
 def being_saved(found: Sequence[Covered]) -> dict[str, list[str]]:
-    """Return the services whose files the user means to save, each with its new targets.
+    """Return the services whose files the user means to save, each with its covered targets.
 
     With `--copy-data`, a new mount that covers nothing counts too, since its target may be mistyped.
     """
     targets: dict[str, list[str]] = {}
     for covered in found:
-        if not covered.is_cache:
-            targets.setdefault(covered.container.service, []).append(covered.mount.target)
+        if covered.is_cache:
+            continue
+        own = targets.setdefault(covered.container.service, [])
+        if covered.example:
+            own.append(covered.mount.target)
     return targets
 
 

@@ -1,4 +1,4 @@
-"""Finds the storage whose files keep an owner that a service's new user is not. Empty storage is handed over."""
+"""Finds the files in a service's storage that its user cannot write. Empty storage is given to that user."""
 
 from __future__ import annotations
 
@@ -47,13 +47,15 @@ class _Writer:
             if not mount.holds_data:
                 continue
             for path, entry in self._content(mount, written.storage):
-                if (
-                    entry
-                    and not entry.is_empty_folder
-                    and entry.is_closed_to(self._artifacts.user_of(self._service)[0])
-                ):
+                if entry and self._cannot_write(entry):
                     yield self._describe(mount, path, entry)
                     break
+
+    def _cannot_write(self, entry: Entry) -> bool:
+        if entry.is_empty_folder:
+            return False
+        uid, _ = self._artifacts.user_of(self._service)
+        return entry.is_closed_to(uid)
 
     def _content(self, mount: Mount, storage: Storage) -> Iterator[tuple[str, Entry | None]]:
         """Yield what a new container will find at a mount, by path."""
@@ -63,6 +65,8 @@ class _Writer:
                 yield path, read_entry(engine, copy.container.id, path)
             if copy.example:
                 return
+        if storage is Storage.PATH:  # it may be the host's own, such as /var/log, which must get no `chown -R`
+            return
         if self._old and target in self._old.mounts:
             yield from self._content_of_other_user(self._old, self._old.mounts[target])
         elif storage is Storage.VOLUME and not mount.options.get("subpath") and not self._is_moved:

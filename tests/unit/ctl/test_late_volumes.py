@@ -81,6 +81,14 @@ def test_copy_into_a_mistyped_mount_loses_nothing(world):
     assert world.deploy(copies_data=True).exit_code == 0, "a script with an unchanged file goes on"
 
 
+def test_wal_is_named_if_its_database_is_unchanged_and_gets_no_copy(world):
+    world.images["app"]["Files"]["/app/app.db"] = ""
+    world.deploy()
+    store(world, "/app/app.db-wal")
+    world.services["web"]["volumes"] = [bind("./app.db", "/app/app.db")]
+    assert is_refused(world.deploy(copies_data=True), "uncopied-files")
+
+
 def test_nested_new_mounts_get_each_file_once(world):
     world.deploy()
     store(world, "/data/db", "/data/media/a.png")
