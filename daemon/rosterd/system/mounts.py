@@ -40,23 +40,30 @@ class MountedFiles:
 
     def __init__(self) -> None:
         self._first_names: dict[tuple[Path, int], str] = {}
+        # A file may come into use after its source was renamed. Until then its mount's number stands for the inode,
+        # since a look at the mount of another program could hang.
+        self._unused_names: dict[tuple[Path, int], str] = {}
 
     def stale_among(self, paths: Iterable[Path], table: bytes) -> tuple[StaleMount, ...]:
         """Return the stale mounts of these files, and of the files in these folders. It may block."""
         wanted = {Path(os.path.realpath(path)) for path in paths}
-        stale, first_names = [], {}
+        stale, first_names, unused_names = [], {}, {}
         for mount in _mounts_in(table):
-            is_wanted = mount.point in wanted or mount.point.parent in wanted
-            if not is_wanted or (inode := _mounted_inode(mount)) is None:
-                continue
-            name, key = Path(mount.source).name, (mount.point, inode)
+            name = Path(mount.source).name
             # A name with a tilde is an editor's backup, also if it was made before this process started.
-            first_names[key] = self._first_names.get(key, name.removesuffix("~"))
+            earlier_name = self._unused_names.get((mount.point, mount.id), name.removesuffix("~"))
+            if mount.point not in wanted and mount.point.parent not in wanted:
+                unused_names[mount.point, mount.id] = earlier_name
+                continue
+            if (inode := _mounted_inode(mount)) is None:
+                continue
+            key = (mount.point, inode)
+            first_names[key] = self._first_names.get(key, earlier_name)
             if mount.source.endswith(_DELETED):
                 stale.append(StaleMount(str(mount.point), ""))
             elif name != first_names[key]:
                 stale.append(StaleMount(str(mount.point), name))
-        self._first_names = first_names
+        self._first_names, self._unused_names = first_names, unused_names
         return tuple(stale)
 
 

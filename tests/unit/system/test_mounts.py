@@ -12,10 +12,10 @@ LOOK_EDIT_LOOK = """
 import json, os, pathlib, subprocess, sys
 from rosterd.system.mounts import TABLE, MountedFiles
 
-folder, path, edit = sys.argv[1:]
+folder, first_path, path, edit = sys.argv[1:]
 os.chdir(folder)
 files = MountedFiles()
-files.stale_among([pathlib.Path(path)], TABLE.read_bytes())
+files.stale_among([pathlib.Path(first_path)], TABLE.read_bytes())
 subprocess.run(["sh", "-ec", edit], check=True)
 stale = files.stale_among([pathlib.Path(path)], TABLE.read_bytes())
 print(json.dumps({os.path.relpath(each.file): each.renamed_to for each in stale}))
@@ -29,10 +29,19 @@ RELINK = "mkdir host/..2; echo b >host/..2/f; ln -sfn ..2 host/..data; rm -r hos
 """How Kubernetes lays out a ConfigMap, and updates it."""
 
 
-def stale_after(folder, mounts, edit, path="in/f"):
+def stale_after(folder, mounts, edit, path="in/f", first_path=None):
     # In memory, since an overlay cannot have its upper layer on another one.
     setup = f'mount -t tmpfs tmpfs .; cd "$0"; mkdir host in; echo a >host/f; touch in/f; {mounts}'
-    command = [*with_mounts(setup, folder), sys.executable, "-c", LOOK_EDIT_LOOK, folder, path, edit]
+    command = [
+        *with_mounts(setup, folder),
+        sys.executable,
+        "-c",
+        LOOK_EDIT_LOOK,
+        folder,
+        first_path or path,
+        path,
+        edit,
+    ]
     return json.loads(subprocess.check_output(command))
 
 
@@ -71,3 +80,8 @@ def test_replaced_source_is_found(tmp_path, mounts, edit, path, expected):
 )
 def test_no_false_alarm(tmp_path, mounts, edit):
     assert stale_after(tmp_path, mounts, edit) == {}
+
+
+@pytest.mark.parametrize(("edit", "expected"), [("sed -i.bak s/a/b/ host/f", {"in/f": "f.bak"}), (":", {})])
+def test_file_that_comes_into_use_is_compared_with_its_earlier_name(tmp_path, edit, expected):
+    assert stale_after(tmp_path, ALONE, edit, first_path="in/other") == expected
