@@ -31,6 +31,8 @@ def sparing(commits, also=None):
 
     A test of stored files names the oldest release that has them as `also`.
     """
+    commits = list(commits)
+    assert LAST in commits, f"add the last release, {LAST}, to this test"
     return [commit if commit in (LAST, also) else pytest.param(commit, marks=pytest.mark.release) for commit in commits]
 
 

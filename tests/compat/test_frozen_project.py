@@ -39,6 +39,7 @@ HISTORY_IMPORTS = {
     SEVENTH: "from rosterd_ctl.release.stored import history_in, text_of",
     EIGHTH: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
     NINTH: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
+    TENTH: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
 }
 
 REWRITE_AS_RELEASED = """
@@ -55,10 +56,10 @@ print(text_of(parse_ledger(sys.argv[1].encode(), "the record").with_late_copy("p
 """
 
 
-with_the_wiki = pytest.mark.parametrize("record", [SEVENTH, EIGHTH, NINTH], indirect=True)
+with_the_wiki = pytest.mark.parametrize("record", [SEVENTH, EIGHTH, NINTH, TENTH], indirect=True)
 
 
-@pytest.fixture(scope="module", params=[SIXTH, SEVENTH, EIGHTH, NINTH])
+@pytest.fixture(scope="module", params=[SIXTH, SEVENTH, EIGHTH, NINTH, TENTH])
 def record(request):
     return FROZEN / request.param
 
@@ -208,7 +209,7 @@ def test_printed_history_keeps_its_fields(tmp_path, record, engines):
         ("leave --on {web1} --on {web2}", 2),
     ],
 )
-@pytest.mark.parametrize("record", sparing([SIXTH, SEVENTH, EIGHTH, NINTH]), indirect=True)
+@pytest.mark.parametrize("record", sparing([SIXTH, SEVENTH, EIGHTH, NINTH, TENTH]), indirect=True)
 def test_exit_codes_stay(tmp_path, installed, record, engines, arguments, exit_code):
     """tests/e2e/test_upgrade.py has the commands that change something."""
     for release in (installed(record.name), PRESENT):

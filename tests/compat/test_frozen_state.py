@@ -14,7 +14,7 @@ from rosterd.proxy.referenced_files.versions import read_version
 from rosterd.serf.missing_search import MissingSearch
 from rosterd_node.hosts import config, twins
 from tests.compat.frozen_engine import FROZEN
-from tests.compat.releases import EIGHTH, NINTH
+from tests.compat.releases import EIGHTH, NINTH, TENTH
 
 pytestmark = pytest.mark.stored_data
 
@@ -27,10 +27,14 @@ ADMISSIONS = {
         "web1": twins.Admission(number=1798767583, address="10.213.81.11"),
         "web2": twins.Admission(number=1798767591, address="10.213.81.12"),
     },
+    TENTH: {
+        "web1": twins.Admission(number=1798872938, address="10.213.152.11"),
+        "web2": twins.Admission(number=1798872946, address="10.213.152.12"),
+    },
 }
 
 
-@pytest.fixture(params=[EIGHTH, NINTH])
+@pytest.fixture(params=[EIGHTH, NINTH, TENTH])
 def commit(request):
     return request.param
 

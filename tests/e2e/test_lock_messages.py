@@ -20,12 +20,12 @@ from testbed.containers.hosts import attempt, run
 from testbed.containers.lab import needs_lab
 from testbed.polling import until
 from tests.compat.frozen_engine import FROZEN, Record, content_of
-from tests.compat.releases import EIGHTH, NINTH, SEVENTH, sparing
+from tests.compat.releases import EIGHTH, NINTH, SEVENTH, TENTH, sparing
 
 pytestmark = [needs_lab, pytest.mark.usefixtures("images"), pytest.mark.stored_data]
 
 IMAGE = "rosterd-registrar"
-STARTS = {SEVENTH: SEVENTH, EIGHTH: SEVENTH, NINTH: NINTH}
+STARTS = {SEVENTH: SEVENTH, EIGHTH: SEVENTH, NINTH: NINTH, TENTH: TENTH}
 """The record with each release's command and greeting. That of 0.7.0 has those of `rosterctl snapshots` instead."""
 FOLDER, VOLUME = "/var/lib/rosterctl/projects/wiki", "wiki_data"
 
@@ -95,7 +95,7 @@ class Lock:
         return lines
 
 
-@pytest.fixture(params=[SEVENTH, EIGHTH, NINTH])
+@pytest.fixture(params=[SEVENTH, EIGHTH, NINTH, TENTH])
 def wiki(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Wiki]:
     project = Wiki(tmp_path, request.param)
     yield project
