@@ -47,6 +47,8 @@ def test_status_has_the_traffic_of_servers_and_services(tmp_path: Path) -> None:
         balancer.start()
         web = balancer.add_web()
         balancer.wait_served(web)
+        # After a probe, the server serves before HAProxy has a result for it.
+        balancer.until(lambda: balancer.daemon.server(web.name)["check"] == "L7OK", "the result of the check")
         with waiting_request(balancer, 10), balancer.load(50.0):
             balancer.until(lambda: balancer.daemon.server(web.name)["rate_per_s"], "requests in the status")
             balancer.until(lambda: nodes(balancer)["rate_per_s"], "the service's requests in the status")
