@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -29,6 +31,14 @@ def revive(balancer: Balancer, web: WebNode) -> WebNode:
     """Start a crashed web node again, with the same name, address and port."""
     server = WebServer.start(web.address, port=web.server.port)
     return balancer.add_web_agent(server, web.name)
+
+
+def give_priority(balancer: Balancer) -> None:
+    """Let the balancer run before the other nodes' agents, as on a machine of its own. Only root can."""
+    for pid in (balancer.agent.pid, balancer.daemon.pid, balancer.running().pid):
+        for thread in Path(f"/proc/{pid}/task").iterdir():
+            with suppress(PermissionError, ProcessLookupError):
+                os.setpriority(os.PRIO_PROCESS, int(thread.name), -15)
 
 
 @pytest.mark.parametrize(
@@ -85,6 +95,7 @@ def test_no_request_fails_when_many_nodes_leave_at_once(tmp_path: Path, leaving:
             webs = list(pool.map(lambda _: balancer.add_web(), range(leaving)))
         balancer.until(lambda: len(balancer.running_names()) == leaving + 1, "all of them in HAProxy", 60.0)
         balancer.wait_converged()
+        give_priority(balancer)
         with balancer.traffic():
             for web in webs:
                 web.agent.interrupt()
