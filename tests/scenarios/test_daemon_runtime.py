@@ -51,6 +51,8 @@ def web(balancer: Balancer) -> Iterator[WebNode]:
     """One more web node that is served."""
     node = balancer.add_web()
     balancer.wait_served(node)
+    # Until then, a server that a probe has let in may be probed again, which adds commands.
+    balancer.until(lambda: balancer.running_server(node.name).checked, "HAProxy's own check")
     yield node
     balancer.remove(node)
 
