@@ -586,7 +586,9 @@ async def test_state_that_an_agent_has_set_holds_over_reloads(proxy: Proxy, word
 async def test_stopping_server_keeps_its_sticky_clients_over_a_reload(proxy: Proxy) -> None:
     """A server whose check returns 404 (`disable-on-404`) gets no new clients, but keeps those with its cookie."""
     node, well = Node(), Node()
-    proxy.extend(backend="http-check disable-on-404\ncookie SRV insert", server_options="cookie c{{ server.id }}")
+    # HAProxy 3.4 ignores `disable-on-404` in a backend that inherits its check.
+    check = f"option httpchk GET {CHECK_PATH}\nhttp-check disable-on-404"
+    proxy.extend(backend=f"{check}\ncookie SRV insert", server_options="cookie c{{ server.id }}")
     async with serving(node, well):
         lines = (node.line(1), well.line(2))
         await proxy.start(*lines)
