@@ -16,6 +16,7 @@ import ctypes
 import itertools
 import os
 import shutil
+import socket
 import subprocess
 from contextlib import suppress
 from pathlib import Path
@@ -41,8 +42,10 @@ SHARED = "shared"
 
 def _gossip_rules(protocols: tuple[str, ...]) -> list[tuple[str, ...]]:
     # Only incoming packets: sending into a black hole is an error, which Serf takes for a fault of its own.
+    # `ip` looks names up in /etc/protocols, which a bare Debian 12 lacks.
+    numbers = {"tcp": socket.IPPROTO_TCP, "udp": socket.IPPROTO_UDP}
     return [
-        ("pref", "10", "iif", "eth0", "ipproto", protocol, end, str(GOSSIP_PORT), "blackhole")
+        ("pref", "10", "iif", "eth0", "ipproto", str(numbers[protocol]), end, str(GOSSIP_PORT), "blackhole")
         for protocol in protocols
         for end in ("sport", "dport")
     ]
