@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 _RUNNING = "2"
 _PAUSE_S = 0.1
 _POLL_S = 0.02
+_METRICS_POLL_S = 0.1
+"""Reading the metrics takes CPU time from the daemon."""
 
 
 def burst(place: Place) -> Figures:
@@ -63,7 +65,10 @@ def half_fail(place: Place) -> Figures:
     Their web servers still answer, as after a network partition. The daemon keeps the servers and counts them.
     """
     agent, failed = place.cluster.agent, place.cluster.addresses[::2]
-    wait = partial(until, lambda: servers_kept(place) >= len(failed), "the failed members to be decided on", LONG_S)
+
+    def wait() -> None:
+        until(lambda: servers_kept(place) >= len(failed), "a decision on the failed members", LONG_S, _METRICS_POLL_S)
+
     figures: Figures = {"half_fail_s": rounded(timed(partial(agent.fail, *failed), wait))}
     _bring_back(place, failed)
     return figures
@@ -71,7 +76,7 @@ def half_fail(place: Place) -> Figures:
 
 def _bring_back(place: Place, failed: Sequence[str]) -> None:
     place.cluster.agent.join(*failed)
-    until(lambda: servers_kept(place) == 0, "the members to be back", LONG_S)
+    until(lambda: servers_kept(place) == 0, "the members to be back", LONG_S, _METRICS_POLL_S)
 
 
 def servers_kept(place: Place) -> int:
