@@ -140,7 +140,7 @@ async def run_steps(context: Context, steps: Sequence[Step], display: Display, c
         tasks.create_task(context.run_load())
         drawing = tasks.create_task(_draw_forever(context, display))
         with display.live_bars(), contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(context.stage.deadline_s):
+            async with asyncio.timeout(context.stage.deadline_s) as deadline:
                 began = context.now()
                 for number, step in enumerate(steps, 1):
                     display.step_started(number, len(steps), step)
@@ -152,6 +152,11 @@ async def run_steps(context: Context, steps: Sequence[Step], display: Display, c
                     display.step_finished(step, counted)
                     if number == 1 and not counted.ok:
                         break  # without a cluster and a load on it no other step means anything
+        if deadline.expired():
+            display.say(
+                f"the demo has reached its time limit of {context.stage.deadline_s:g} s; "
+                "if the machine is busy, try again when it is idle"
+            )
         drawing.cancel()
         context.stop_load()
     # Now all answers have arrived.

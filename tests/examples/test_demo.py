@@ -26,10 +26,10 @@ sys.exit(main(os.environ, pathlib.Path(sys.argv[1])))
 """
 
 
-def spawn(directory: Path, **options: str) -> subprocess.Popen[str]:
+def spawn(directory: Path, program: str = DEMO, **options: str) -> subprocess.Popen[str]:
     """Start the demo with its cluster in a directory."""
     return subprocess.Popen(
-        [sys.executable, "-c", DEMO, str(directory)],
+        [sys.executable, "-c", program, str(directory)],
         cwd=HOME,
         env={"PATH": os.environ["PATH"]} | options,
         stdout=subprocess.PIPE,
@@ -54,6 +54,18 @@ def test_interrupted_demo_stops_its_cluster(tmp_path_factory: pytest.TempPathFac
 
     assert process.returncode == 128 + number
     assert cluster.running() == ()
+
+
+def test_demo_out_of_time_names_its_limit_and_stops_its_cluster(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("d")
+    hurried = f"from demo.tour.local import LocalStage\nLocalStage.deadline_s = 2\n{DEMO}"
+    with spawn(directory, hurried, DEMO="local") as process:
+        output = process.communicate(timeout=TIMEOUT_S)[0]
+
+    assert process.returncode == 1
+    assert "time limit of 2 s" in output
+    assert "Traceback" not in output
+    assert LocalCluster.open(directory).running() == ()
 
 
 ADD_WEB = """
