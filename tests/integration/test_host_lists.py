@@ -92,8 +92,9 @@ async def test_containers_serve_until_a_valid_list_lacks_them(tmp_path: Path) ->
             for name, stages in (("@web2", "shop-2@web2"), ("shop-1", "gossip")):
                 explained = await wait(balancer.daemon.command, "explain", name)
                 assert stages in explained.stdout
+            mark = balancer.daemon.mark()  # on a busy machine, the list was also lost before it was served
             server.publish({"shop-3-r": {"role": "backend", "port": "22"}})
-            lost = await wait(balancer.daemon.wait_event, "host_list.lost")
+            lost = await wait(balancer.daemon.wait_event, "host_list.lost", mark)
             assert "'22'" in lost["error"]
 
         await wait(balancer.restart_daemon)
