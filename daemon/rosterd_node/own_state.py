@@ -40,18 +40,32 @@ NOT_IDLE = "this node is drained, but not idle: keep the web server running"
 
 def drain(options: argparse.Namespace) -> None:
     """Stop new requests, and with --wait or --timeout wait until the node is idle."""
-    if options.service and has_no_service(machine.local_agent().verdicts(options.service)):
-        raise NotDoneError(f"no balancer has this node in a service {options.service}: see `rosterd-node status`")
     agent, key = machine.local_agent(), state_tag(options.service)
+    is_unconfirmed = False
+    if options.service:
+        verdicts = agent.verdicts(options.service)
+        if has_no_service(verdicts):
+            raise _not_in_service(options.service)
+        is_unconfirmed = not any(verdict.services for verdict in verdicts.values())
     _end_maintenance_of_leave()
+    own = agent.own()
     # An operator has set `maint`, and `ready` must not end it.
-    changes = {} if agent.own().state(key) == "maint" else {key: "drain"}
+    changes = {} if own.state(key) == "maint" else {key: "drain"}
     if not (within_s := _wait_s(options, default=0.0)):
         agent.change_tags(changes)
         say("draining: requests may still arrive or be in progress; `rosterd-node drain --wait` waits for them")
         return
-    require_none(_problems(_node_update(options, options.service, within_s, changes).take_out([WAITING])), NOT_IDLE)
+    update = _node_update(options, options.service, within_s, changes)
+    require_none(_problems(update.take_out([WAITING])), NOT_IDLE)
+    # A balancer that was silent at first has responded by now.
+    if is_unconfirmed and has_no_service(update.waiter.last[WAITING]):
+        agent.change_tags({key: own.tags.get(key)})
+        raise _not_in_service(options.service)
     say(f"idle: the {options.service or 'web'} server may be stopped")
+
+
+def _not_in_service(service: str) -> NotDoneError:
+    return NotDoneError(f"no balancer has this node in a service {service}: see `rosterd-node status`")
 
 
 def ready(options: argparse.Namespace) -> None:

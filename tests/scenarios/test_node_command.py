@@ -97,6 +97,24 @@ def test_second_service_has_its_own_port(balancer: Balancer, machine: NodeMachin
         api.kill()
 
 
+@pytest.mark.parametrize(("service", "code", "new_tags"), [("typo", 1, set()), ("nodes", 0, {"state.nodes=drain"})])
+def test_drain_checks_its_service_also_if_the_balancer_responds_late(balancer, machine, service, code, new_tags):
+    """A node is always idle in a service that it is not in, while its real one still gets requests."""
+    machine.join(balancer)
+    before = set(machine.run("tag").splitlines())
+    balancer.daemon.end()
+    with machine.start("drain", f"--service={service}", "--wait=60") as drain:
+        try:
+            assert "does not respond" in drain.stdout.readline()
+        finally:
+            balancer.daemon.start()
+        output = drain.stdout.read()
+    assert drain.returncode == code, output
+    assert service in output.splitlines()[-1]
+    assert set(machine.run("tag").splitlines()) == before | new_tags
+    machine.run("leave")
+
+
 def test_range_of_ports_sets_a_count_and_a_single_port_ends_it(balancer: Balancer, machine: NodeMachine) -> None:
     first = machine.web.port
     both = f"--port={first}-{first + 1}"
