@@ -135,10 +135,12 @@ class HAProxyProcess:
     def _answers(self) -> bool:
         # The master executes itself again once its worker runs: a connection that it accepted before is reset.
         try:
-            info = self.ask("show info") if "worker" in self.ask("show proc", self.master_socket) else ""
+            workers = re.findall(r"(?m)^(\d+) +worker ", self.ask("show proc", self.master_socket))
+            info = self.ask("show info") if workers else ""
         except OSError:
             return False
-        if "Pid" not in info:
+        # A worker of 3.2 is listed before it binds, while the socket's file may still be another HAProxy's.
+        if not any(f"\nPid: {pid}\n" in info for pid in workers):
             return False
         require_haproxy(info)
         return True

@@ -47,6 +47,7 @@ SUITES: Final = (
         "reload",
         (
             f"{_INTEGRATION}/test_reload.py",
+            f"{_INTEGRATION}/test_handover.py",
             f"{_SCENARIOS}/test_kept_health.py",
             f"{_SCENARIOS}/test_daemon_health.py",
             f"{_SCENARIOS}/test_daemon_edits.py",
