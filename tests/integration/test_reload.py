@@ -297,6 +297,7 @@ async def test_port_in_use_is_found_before_the_reload(
     """A failed reload would make the old worker refuse clients for a moment. The error names file and line."""
     good = haproxy.text("second", f"{PAGE} second")
     await installer.reload(good, 99)
+    await until_finished(haproxy)
     before = await applier_master(haproxy).processes()
     with taken_port() as (address, port), pytest.raises(ConfigRefused, match=rf"haproxy.cfg:17.*{port} is taken"):
         await installer.reload(haproxy.text("third", f"{PAGE} third", "frontend more", f"bind {address}:{port}"), 99)
