@@ -32,6 +32,8 @@ services:
 @pytest.fixture(autouse=True)
 def project(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    for name in ("KEY", "OPTIONAL", "PARTS", "STAGE"):  # Compose would prefer the caller's values
+        monkeypatch.delenv(name, raising=False)
     Path("compose.yaml").write_text(PROJECT)
     Path(".env").write_text("KEY='a$b'\n")
 
