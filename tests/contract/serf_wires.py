@@ -15,6 +15,7 @@ from rosterd.serf.state_change import QUERY
 from rosterd.serf.subscription import SerfListener
 from rosterd_node import state_handler
 from testbed.loopback import free_address
+from testbed.polling import until
 from testbed.serf_agent import SerfAgent
 from testbed.serf_fake import FakeAgent, FakeMember
 
@@ -111,7 +112,10 @@ class RealWire(Wire):
 
     @override
     async def leave(self, name: str) -> None:
-        self._others[name].interrupt()
+        agent = self._others[name]
+        # The local agent may list it earlier. Until its own join has ended, it knows nobody to tell of a leave.
+        await asyncio.to_thread(until, agent.has_joined, f"the join of {name}")
+        agent.interrupt()
 
     @override
     async def set_tags(self, tags: dict[str, str]) -> None:
