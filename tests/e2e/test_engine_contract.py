@@ -8,6 +8,7 @@ from rosterd_ctl.project.checkout import OWN_ENGINE
 from rosterd_ctl.remote.engine import connect
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import PROJECT
+from rosterd_node.lock.restart_policy import set_restart_policy
 from testbed.polling import until
 from tests.support.engine_contract import EngineContract, Subject
 
@@ -50,3 +51,21 @@ def subject(tmp_path):
 
 class TestRealEngine(EngineContract):
     pass
+
+
+def test_restart_policy_is_set_at_any_moment_of_a_crash(subject):
+    """Calls without a pause meet most crashes before the engine has noticed them."""
+    api = subject.host.engine.api
+
+    def set_policy_through_crashes(container):
+        def has_crashed_twice():
+            for _ in range(20):
+                set_restart_policy(api, container, {"Name": "always"})
+            return api.inspect_container(container)["RestartCount"] >= 2
+
+        until(has_crashed_twice, "two crashes", every_s=0)
+
+    for container in subject.create(4, command=["sh", "-c", "sleep 0.2; exit 1"], restart="unless-stopped"):
+        api.start(container.id)
+        set_policy_through_crashes(container.id)
+    assert [container.restart_policy["Name"] for container in subject.containers()] == ["always"] * 4

@@ -41,6 +41,7 @@ from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import read_host_state, refreshed
 from rosterd_ctl.transfer.artifacts import Artifacts
 from rosterd_ctl.waiting import wait_until
+from rosterd_node.lock.restart_policy import set_restart_policy
 from rosterd_node.lock.swap import stop
 
 POLL_S: Final = 1.0
@@ -142,7 +143,7 @@ class Convergence:
         for host, container in stopped:
             print_message(f"{desired.name}: starting {container.name} of {container.origin} on {host.name}")
             if policy := policies.get(container.short_id):  # a swap has turned it off
-                host.engine.api.update_container(container.id, restart_policy=policy)  # type: ignore[arg-type]
+                set_restart_policy(host.engine.api, container.id, policy)
             host.engine.api.start(container.id)
 
     def _definitions(self, desired: DesiredService, states: Sequence[HostState]) -> Definitions:

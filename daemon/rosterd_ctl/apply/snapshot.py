@@ -25,6 +25,7 @@ from rosterd_ctl.remote.lock import CopyFailed, Lock
 from rosterd_ctl.remote.running import ONE_OFF, Container, HostState, parse_container, parse_neighbour
 from rosterd_ctl.state.ledger import Ledger
 from rosterd_ctl.state.records import Records
+from rosterd_node.lock.restart_policy import set_restart_policy
 from rosterd_node.lock.snapshots import BEFORE_RELEASE, OF_FAILED_RELEASE, Copy, Label, megabytes
 from rosterd_node.lock.swap import Swap
 
@@ -203,12 +204,12 @@ def stopped(lock: Lock, site: str, containers: Sequence[Container]) -> Iterator[
     lock.open_swap(key, swap)
     try:
         for container in started_by_boot:
-            api.update_container(container.id, restart_policy={"Name": "no"})  # type: ignore[arg-type]
+            set_restart_policy(api, container.id, {"Name": "no"})
         swap.stop_old(api)
         yield
     finally:
         lock.require_held()  # it responds only while the data is whole
         for container in started_by_boot:
-            api.update_container(container.id, restart_policy=container.restart_policy)  # type: ignore[arg-type]
+            set_restart_policy(api, container.id, container.restart_policy)
         swap.revert(api)
         lock.close_swap(key)

@@ -25,6 +25,7 @@ from docker.errors import APIError, DockerException, NotFound
 from rosterd_node import advice, handover
 from rosterd_node.handover import StepError
 from rosterd_node.hosts.containers import BALANCER
+from rosterd_node.lock.restart_policy import set_restart_policy
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -43,7 +44,7 @@ ENGINE_WITHIN_S = 300
 def upgrade(engine: docker.DockerClient) -> None:
     own = engine.containers.get(UPGRADE)
     was_interrupted = own.attrs["HostConfig"]["RestartPolicy"]["Name"] == "unless-stopped"
-    _set_restart(own, "unless-stopped")
+    _set_restart(engine, own, "unless-stopped")
     old, new = _find(engine, BALANCER), _find(engine, NEXT)
     if old and new and new.status == "created" and not was_interrupted:
         try:
@@ -53,7 +54,7 @@ def upgrade(engine: docker.DockerClient) -> None:
         else:
             old.rename(RETIRED + old.short_id)
     _settle(engine)
-    _set_restart(own, "no")
+    _set_restart(engine, own, "no")
 
 
 def _try(old: Container, new: Container) -> None:
@@ -78,19 +79,19 @@ def _settle(engine: docker.DockerClient) -> None:
     if new is None:
         return
     if old is None:
-        _complete(new, engine.containers.list(all=True, filters={"name": f"^{RETIRED}"}, ignore_removed=True))
+        _complete(engine, new)
     else:
         _undo(old, new)
 
 
-def _complete(new: Container, former: list[Container]) -> None:
-    for old in former:
-        _set_restart(old, "no")
+def _complete(engine: docker.DockerClient, new: Container) -> None:
+    for old in engine.containers.list(all=True, filters={"name": f"^{RETIRED}"}, ignore_removed=True):
+        _set_restart(engine, old, "no")
         if new.status == "running":
             _retire(old)
         else:  # after a reboot, the old one may have the ports
             old.stop()
-    _set_restart(new, "unless-stopped")
+    _set_restart(engine, new, "unless-stopped")
     new.start()
     new.rename(BALANCER)
 
@@ -144,8 +145,8 @@ def _find(engine: docker.DockerClient, name: str) -> Container | None:
         return None
 
 
-def _set_restart(container: Container, policy: str) -> None:
-    container.update(restart_policy={"Name": policy})  # type: ignore[arg-type]  # the stubs lack these policies
+def _set_restart(engine: docker.DockerClient, container: Container, policy: str) -> None:
+    set_restart_policy(engine.api, container.short_id, {"Name": policy})
 
 
 def say(text: str) -> None:

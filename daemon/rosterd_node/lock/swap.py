@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 from docker.errors import NotFound
 
+from rosterd_node.lock.restart_policy import set_restart_policy
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
@@ -46,7 +48,7 @@ class Swap:
         """Stop the old containers, so that they stay stopped after a reboot too."""
         for container in self.old:
             # With `restart: always`, a reboot would start it beside the new one.
-            api.update_container(container, restart_policy={"Name": "no"})  # type: ignore[arg-type]
+            set_restart_policy(api, container, {"Name": "no"})
             stop(api, container)
 
     def start_new(self, api: APIClient) -> None:
@@ -69,7 +71,7 @@ class Swap:
                 was_started_again = api.inspect_container(container)["State"]["StartedAt"] != before["since"]
                 if not was_started_again:
                     stop(api, container)  # it may have got its signal, and be about to end
-                api.update_container(container, restart_policy=before["policy"])
+                set_restart_policy(api, container, before["policy"])
                 api.start(container)
 
 
