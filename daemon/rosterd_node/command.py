@@ -6,6 +6,7 @@ Exit codes: 0 done, 1 not done, and why on standard error, 2 wrong usage.
 from __future__ import annotations
 
 import argparse
+import contextlib
 import json
 import math
 import os
@@ -25,7 +26,7 @@ from rosterd_node.membership import (
     seeds_of,
 )
 from rosterd_node.state_handler import SERVICE
-from rosterd_node.tags import BALANCER, PORT_COUNT, TagError, parse_key, parse_tags
+from rosterd_node.tags import BALANCER, PORT_COUNT, TagError, parse_tags
 from rosterd_node.verdicts import NO_BALANCER, NO_SERVICE, not_back, printable
 
 if TYPE_CHECKING:
@@ -33,6 +34,28 @@ if TYPE_CHECKING:
 
 SERVED_WITHIN_S = 30.0
 SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
+FAILURES = (NotDoneError, AgentError, SettingsFileError, TagError, TokenError, OSError)
+
+
+def set_up(options: argparse.Namespace) -> None:
+    """Run `join` or `create`. With --json, print what has changed, also after a failure; all prose goes to stderr."""
+    if not options.json:
+        options.set_up(options)
+        return
+    before = machine.present_files()
+    try:
+        with contextlib.redirect_stdout(sys.stderr):
+            changes = options.set_up(options)
+    except FAILURES as error:
+        is_undone = machine.present_files() == before
+        conflicts = error.options if isinstance(error, joining.ConflictError) else []
+        _print_outcome([] if is_undone else ["agent"], conflicts, str(error))
+        raise
+    _print_outcome(changes, [], None)
+
+
+def _print_outcome(changes: list[str], conflicts: list[str], error: str | None) -> None:
+    say(json.dumps({"changed": bool(changes), "changes": changes, "conflicts": conflicts, "error": error}))
 
 
 def leave(options: argparse.Namespace) -> None:
@@ -61,7 +84,9 @@ def token(options: argparse.Namespace) -> None:
         raise NotDoneError("this machine is in no cluster: run `rosterd init` on a balancer first")
     if not (seeds := seeds_of(machine.local_agent().members())):
         raise NotDoneError(NO_BALANCER)
-    say(encode(Token(seeds, machine.own_key(), int(time.time() + options.valid_s))))
+    expires = int(time.time() + options.valid_s)
+    word = encode(Token(seeds, machine.own_key(), expires))
+    say(json.dumps({"changed": False, "token": word, "expires": expires}) if options.json else word)
 
 
 def status(options: argparse.Namespace) -> int:
@@ -88,10 +113,8 @@ def status(options: argparse.Namespace) -> int:
 def tag(options: argparse.Namespace) -> None:
     """Set and delete tags, and print all of them."""
     agent = machine.local_agent()
-    deleted = [parse_key(key.strip()) for word in options.delete for key in word.split(",")]
-    for key in deleted:
-        if re.search(rf"(^|,)\s*{re.escape(key)}=", agent.settings.get("SERF_TAGS", "")):
-            raise NotDoneError(f"the next start would set {key} again: remove it from SERF_TAGS in {SETTINGS} first")
+    deleted = joining.tags_in(options.delete)
+    joining.require_deletable(deleted, agent.settings)
     agent.change_tags({**dict.fromkeys(deleted), **parse_tags(options.tags)})
     tags = agent.own().tags
     joining.warn_of_declaration(tags)
@@ -156,7 +179,8 @@ def _parser() -> argparse.ArgumentParser:
         added.set_defaults(act=act)
         return added
 
-    entering = command("join", joining.join, "join the cluster of a token")
+    entering = command("join", set_up, "join the cluster of a token")
+    entering.set_defaults(set_up=joining.join)
     entering.add_argument("token", metavar="TOKEN", help="- for standard input, @FILE for a file")
     entering.add_argument(
         "--role", required=True, type=str.strip, help="the tag that a service of the balancer matches"
@@ -170,13 +194,17 @@ def _parser() -> argparse.ArgumentParser:
     entering.add_argument(
         "--exact-name", action="store_true", help="keep the node's name, without a suffix, while its address stays"
     )
-    creating = command("create", joining.create, "begin a cluster; `rosterd init` does it on the first balancer")
-    creating.set_defaults(role=BALANCER, port=None, hosts=None, paths=None, exact_name=False)
+    creating = command("create", set_up, "begin a cluster; `rosterd init` does it on the first balancer")
+    creating.set_defaults(set_up=joining.create, role=BALANCER, port=None, hosts=None, paths=None, exact_name=False)
     for one in (entering, creating):
         one.add_argument("--name", type=str.strip, help="the node's name [default: the host name]")
         one.add_argument("--address", type=_host_address, help="its address in the cluster [default: detected]")
         one.add_argument("--tag", action="append", default=[], metavar="KEY=VALUE", help="another tag; repeatable")
+        one.add_argument(
+            "--delete-tag", action="append", default=[], metavar="KEY", help="delete a member's tag; repeatable"
+        )
         one.add_argument("--dry-run", action="store_true", help="print the files that would be written")
+        one.add_argument("--json", action="store_true", help="print what has changed; with --dry-run, what would")
     showing = command("status", status, "show the tags, and whether each balancer serves this node")
     showing.add_argument("--json", action="store_true", help="print JSON")
     draining = command("drain", own_state.drain, "stop new requests, for example before an update")
@@ -213,6 +241,7 @@ def _parser() -> argparse.ArgumentParser:
         default="24",
         help="how long it is valid [default: 24]",
     )
+    printing.add_argument("--json", action="store_true", help="print JSON")
     return parser
 
 
@@ -220,10 +249,10 @@ def main(arguments: list[str]) -> int:
     """Run a command, and return its exit code."""
     options = _parser().parse_args(arguments)
     try:
-        if os.geteuid() != 0 and not getattr(options, "dry_run", False):
-            raise NotDoneError("this needs the agent's keys and files: run it as root")  # noqa: TRY301  one place prints
+        if os.geteuid() != 0 and not joining.only_prints_files(options):
+            raise NotDoneError("this needs the agent's keys and files: run it as root")
         return options.act(options) or 0
-    except (NotDoneError, AgentError, SettingsFileError, TagError, TokenError, OSError) as error:
+    except FAILURES as error:
         sys.stderr.write(f"rosterd-node: {error}\n")
     except KeyboardInterrupt:
         sys.stderr.write("rosterd-node: interrupted; `rosterd-node status` shows the state of this machine\n")

@@ -2,6 +2,7 @@
 
 - A token is read from standard input or a file, never from the command line, which every user of the machine can read.
 - A join that fails leaves the machine as it was. The next join repairs a join that was killed.
+- Both commands return what they have changed: `agent` (set up and started), `name` (restarted for it), `tags`.
 """
 
 from __future__ import annotations
@@ -11,11 +12,12 @@ import base64
 import contextlib
 import math
 import os
+import re
 import secrets
 import socket
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -24,19 +26,19 @@ from rosterd_node.agent_settings import GOSSIP_PORT, AgentSettingsError, read_se
 from rosterd_node.console import NotDoneError, say, wait, warn
 from rosterd_node.endpoints import join_endpoint, split_endpoint
 from rosterd_node.join_token import Token, read
-from rosterd_node.local_agent import AgentError
+from rosterd_node.local_agent import AgentError, tags_after
 from rosterd_node.machine import DEBIAN_UNIT, UNIT, read_own
 from rosterd_node.membership import (
     KEYRING,
     SETTINGS,
     Node,
+    conflicts,
     files_of,
-    is_described,
     namesakes,
     variables_of,
 )
 from rosterd_node.own_address import is_found_by_serf, is_private, outer_addresses, own_address
-from rosterd_node.tags import LISTS, PORT_COUNT, parse_tags, require_room
+from rosterd_node.tags import LISTS, PORT_COUNT, parse_key, parse_tags, require_room
 from rosterd_node.verdicts import NO_SERVICE, Verdict, has_no_service, not_back
 
 STATS_PORT = 1936
@@ -45,7 +47,18 @@ CONNECT_S = 3.0
 JOINED_WITHIN_S = 20.0
 
 
-def create(options: argparse.Namespace) -> None:
+class ConflictError(NotDoneError):
+    """The machine is a member with other values of these `options`, which only a leave can change."""
+
+    def __init__(self, found: Mapping[str, tuple[str | None, str | None]]) -> None:
+        differences = (f"--{option} {old or '(none)'}, not {new or '(none)'}" for option, (old, new) in found.items())
+        super().__init__(
+            f"this machine is in a cluster already, with {'; '.join(differences)}: run `rosterd-node leave` first"
+        )
+        self.options = list(found)
+
+
+def create(options: argparse.Namespace) -> list[str]:
     """Create a cluster with this machine. A key that an interrupted attempt has written is used again."""
     key = machine.own_key()
     if not key and os.access(KEYRING, os.R_OK):  # a dry run may have no access
@@ -53,16 +66,49 @@ def create(options: argparse.Namespace) -> None:
             f"{KEYRING} is damaged, and with a new key this machine would be alone: run `rosterd-node token` on "
             "another balancer, and `rosterd init --join` here; or remove the file to create another cluster"
         )
-    _set_up(_node(options, (), key or _new_key()), options)
+    return _set_up(_node(options, (), key or _new_key()), options)
 
 
-def join(options: argparse.Namespace) -> None:
+def join(options: argparse.Namespace) -> list[str]:
     """Join a cluster, and wait until its balancers serve this machine."""
     token = _read_token(options.token)
-    for port in options.port or ():
-        require_answer(_address(options, token.seeds) or "127.0.0.1", port)
+    node = _node(options, token.seeds, token.key)
+    has_application = _wait_for_application(_address(options, token.seeds) or "127.0.0.1", options)
     _require_seed(token.seeds)
-    _set_up(_node(options, token.seeds, token.key), options)
+    return _set_up(node, options) if has_application else _set_up_for_after_boot(node)
+
+
+def only_prints_files(options: argparse.Namespace) -> bool:
+    """Return True for a dry run that does not look at the present member, and so needs no root."""
+    return getattr(options, "dry_run", False) and not options.json
+
+
+def _wait_for_application(address: str, options: argparse.Namespace) -> bool:
+    """Require that each port answers. Return False instead if a boot may start the application only after this join."""
+    ports = options.port or ()
+    if not options.dry_run and machine.is_booting():
+        is_listening = wait(lambda: all(_answers(address, port) for port in ports), options.timeout)
+        # Only a running agent can ask for a name, or show that the files of an earlier join may be replaced.
+        if not (is_listening or options.exact_name or SETTINGS.exists()):
+            return False
+    for port in ports:
+        require_answer(address, port)
+    return True
+
+
+def _set_up_for_after_boot(node: Node) -> list[str]:
+    machine.require_no_other_agent()
+    try:
+        machine.write(files_of(node))
+        machine.start_agent_after_boot()
+    except BaseException:
+        machine.tear_down()
+        raise
+    say(
+        f"cannot wait for traffic, since this machine is still booting and its application does not listen yet: "
+        f"{node.name} joins when the boot has ended, and `rosterd-node status` then shows whether it is served"
+    )
+    return ["agent"]
 
 
 def _read_token(source: str) -> Token:
@@ -83,12 +129,18 @@ def _new_key() -> str:
 
 
 def _node(options: argparse.Namespace, seeds: tuple[str, ...], key: str) -> Node:
+    """Return the node that the options describe. Raises ConflictError if this machine is a member as another one."""
     address = _address(options, seeds)
     if options.address is None and address and is_found_by_serf(address):
         address = None
     name = options.name or socket.gethostname()
     port = options.port[0] if options.port else None
-    return Node(name, options.role, port, address, seeds, key, _tags(options))
+    node = Node(name, options.role, port, address, seeds, key, _tags(options))
+    _check(node)
+    is_member = not only_prints_files(options) and machine.is_member()
+    if is_member and (found := conflicts(node, machine.local_agent().settings)):
+        raise ConflictError(found)
+    return node
 
 
 def _tags(options: argparse.Namespace) -> dict[str, str]:
@@ -98,11 +150,24 @@ def _tags(options: argparse.Namespace) -> dict[str, str]:
     count = port_range.count_tag(options.port) if options.port else None
     if count and tags.setdefault(PORT_COUNT, count) != count:
         raise NotDoneError(f"--port has {count} ports, and --tag says {PORT_COUNT}={tags[PORT_COUNT]}: remove the tag")
+    if both := tags.keys() & tags_in(options.delete_tag):
+        raise NotDoneError(f"the tag {min(both)} is both set and deleted: remove one of the options")
     if routes:
         declaration.check({**tags, "role": options.role})
     else:
         warn_of_declaration({**tags, "role": options.role})
     return tags
+
+
+def tags_in(words: Iterable[str]) -> list[str]:
+    """Parse names of tags, which commas may separate."""
+    return [parse_key(key.strip()) for word in words for key in word.split(",")]
+
+
+def require_deletable(keys: Iterable[str], settings: Mapping[str, str]) -> None:
+    for key in keys:
+        if re.search(rf"(^|,)\s*{re.escape(key)}=", settings.get("SERF_TAGS", "")):
+            raise NotDoneError(f"the next start would set {key} again: remove it from SERF_TAGS in {SETTINGS} first")
 
 
 def warn_of_declaration(tags: Mapping[str, str]) -> None:
@@ -117,26 +182,27 @@ def _address(options: argparse.Namespace, seeds: tuple[str, ...]) -> str | None:
     return options.address or own_address(seeds, outer_addresses())
 
 
-def _set_up(node: Node, options: argparse.Namespace) -> None:
+def _set_up(node: Node, options: argparse.Namespace) -> list[str]:
     """Make this machine the node. It keeps the tags and the exact name of an earlier join."""
-    _check(node)
-    if options.dry_run:
+    if only_prints_files(options):
         if options.exact_name:
             node = replace(node, exact_name_at=_address(options, node.seeds))
         sys.stdout.writelines(file.shown for file in files_of(node))
-        return
+        return []
     if SETTINGS.exists():
         present = machine.local_agent().settings  # a damaged or newer file is not replaced
+        require_deletable(tags_in(options.delete_tag), present)
         if present["NODE"] == node.name:
             node = replace(node, exact_name_at=present.get(exact_name.VARIABLE))
     if machine.is_member() and not _needs_other_key(node):
-        _join_again(node, options)
-        return
+        return _join_again(node, options)
     saved = machine.saved_tags()
-    if changes := _tag_changes(node, saved):
+    if changes := _tag_changes(node, options, saved):
         node = replace(node, tags={key: value for key, value in {**saved, **changes}.items() if value is not None})
         _check(node)
-    _start(node, options)
+    if not options.dry_run:
+        _start(node, options)
+    return ["agent"]
 
 
 def _start(node: Node, options: argparse.Namespace) -> None:
@@ -167,26 +233,34 @@ def _start(node: Node, options: argparse.Namespace) -> None:
         _wait_for_traffic(node, options, began)
 
 
-def _tag_changes(node: Node, present: Mapping[str, str]) -> dict[str, str | None]:
-    """Return the tags that a join sets, with None for the count of an earlier range that a single port ends."""
-    if node.port is not None and PORT_COUNT in present:
-        return {PORT_COUNT: None, **node.tags}
-    return dict(node.tags)
+def _tag_changes(node: Node, options: argparse.Namespace, present: Mapping[str, str]) -> dict[str, str | None]:
+    """Return the tags that a join sets, with None for those that it deletes. A single port ends an earlier range."""
+    deleted = tags_in(options.delete_tag)
+    if node.port is not None:
+        deleted.append(PORT_COUNT)
+    return {**{key: None for key in deleted if key in present}, **node.tags}
 
 
-def _join_again(node: Node, options: argparse.Namespace) -> None:
+def _join_again(node: Node, options: argparse.Namespace) -> list[str]:
     """Give a member the exact name and the tags that it lacks."""
     agent = machine.local_agent()
-    lacks_name = options.exact_name and agent.own().name != node.name
-    if lacks_name:
+    own = agent.own()
+    tag_changes = _tag_changes(node, options, own.tags)
+    is_due = {
+        "name": options.exact_name and own.name != node.name,
+        "tags": tags_after(own.tags, tag_changes) != own.tags,
+    }
+    changes = [change for change, due in is_due.items() if due]
+    if options.dry_run:
+        return changes
+    if "name" in changes:
         _rename(node, options)
-    present = agent.own().tags
-    changes = _tag_changes(node, present)
-    if any(present.get(key) != value for key, value in changes.items()):
-        agent.change_tags(changes)
+    if "tags" in changes:
+        agent.change_tags(tag_changes)
         say(f"{node.name} is a member already; its tags were changed")
-    elif not lacks_name:
+    if not changes:
         say(f"{node.name} is a member already; nothing was changed")
+    return changes
 
 
 def _rename(node: Node, options: argparse.Namespace) -> None:
@@ -204,10 +278,8 @@ def _needs_other_key(node: Node) -> bool:
     """Return True if this member was away while the gossip key was changed, and False if it has the right key.
 
     Raises:
-        NotDoneError: the machine is in another cluster, is another node of this one, or is cut off.
+        NotDoneError: the machine is in another cluster, or is cut off.
     """
-    if not is_described(node, machine.local_agent().settings):
-        raise NotDoneError("this machine is in a cluster already, in another way: run `rosterd-node leave` first")
     if node.key == machine.own_key():
         if node.seeds and not wait(_sees_balancer, JOINED_WITHIN_S):
             raise NotDoneError(
@@ -305,6 +377,14 @@ def require_answer(address: str, port: int) -> None:
             f"nothing answers at {join_endpoint(address, port)} ({error.strerror or error}): start the web "
             "server, and have it listen there"
         ) from None
+
+
+def _answers(address: str, port: int) -> bool:
+    try:
+        require_answer(address, port)
+    except NotDoneError:
+        return False
+    return True
 
 
 def _require_seed(seeds: tuple[str, ...]) -> None:

@@ -27,6 +27,11 @@ class AgentError(Exception):
     """The agent does not answer, or refuses."""
 
 
+def tags_after(present: Mapping[str, str], changes: Mapping[str, str | None]) -> dict[str, str]:
+    """Return an agent's tags after these changes; None deletes a tag."""
+    return with_protected_mark({key: value for key, value in {**present, **changes}.items() if value is not None})
+
+
 @dataclass(frozen=True, slots=True)
 class LocalAgent:
     """The agent with these settings."""
@@ -59,8 +64,7 @@ class LocalAgent:
             TagError: they do not fit. Serf would save them before it refuses.
         """
         present = self.own().tags
-        wanted = {key: value for key, value in {**present, **changes}.items() if value is not None}
-        wanted = with_protected_mark(wanted)
+        wanted = tags_after(present, changes)
         if wanted == present:
             return
         if wanted.get("protocol") != changes.get("protocol", present.get("protocol")):

@@ -42,6 +42,12 @@ def is_member() -> bool:
     return SETTINGS.exists() and systemctl("is-active", "--quiet", UNIT) == 0
 
 
+def is_booting() -> bool:
+    command = ["systemctl", "is-system-running"]
+    state = subprocess.run(command, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True).stdout  # noqa: S603
+    return state.strip() in ("initializing", "starting")
+
+
 def own_key() -> str:
     """Return the gossip key that this machine uses; empty if it has none."""
     try:
@@ -94,14 +100,34 @@ def require_no_other_agent() -> None:
 
 
 def start_agent() -> None:
-    systemctl("daemon-reload")
-    systemctl("disable", "--now", "--quiet", DEBIAN_UNIT)
-    if systemctl("enable", "--now", "--quiet", UNIT) != 0:
-        raise NotDoneError(f"the agent does not start: `journalctl -u {UNIT}` says why")
+    """Start the agent now, and at each boot."""
+    _enable_agent()
+    _command_agent("start", *_at_once())
+
+
+def start_agent_after_boot() -> None:
+    """Have systemd start the agent when this boot has ended, and at each later one."""
+    _enable_agent()
+    _command_agent("start", "--no-block")
 
 
 def restart_agent() -> None:
-    if systemctl("restart", UNIT) != 0:
+    _command_agent("restart", *_at_once())
+
+
+def _enable_agent() -> None:
+    systemctl("daemon-reload")
+    systemctl("disable", "--now", "--quiet", DEBIAN_UNIT)
+    _command_agent("enable", "--quiet")
+
+
+def _at_once() -> tuple[str, ...]:
+    """Return the options by which a start does not wait for multi-user.target, which may be waiting for us."""
+    return ("--job-mode=ignore-dependencies",) if is_booting() else ()
+
+
+def _command_agent(*arguments: str) -> None:
+    if systemctl(*arguments, UNIT) != 0:
         raise NotDoneError(f"the agent does not start: `journalctl -u {UNIT}` says why")
 
 

@@ -40,7 +40,9 @@ After=multi-user.target
 """
 
 
-_IDENTITY = ("NODE", "SERF_ROLE", "SERVICE_PORT", "NODE_ADDRESS")
+_IDENTITY = {"NODE": "name", "SERF_ROLE": "role", "SERVICE_PORT": "port", "NODE_ADDRESS": "address"}
+"""The variables that a member keeps until it leaves, with the option of `join` for each."""
+
 _VARIABLE = re.compile(r"\s*([A-Za-z_]\w*)\s*=([^\0\ufffd]*)")
 
 
@@ -175,10 +177,14 @@ def parse_settings(text: str) -> dict[str, str]:
     return variables
 
 
-def is_described(node: Node, variables: Mapping[str, str]) -> bool:
-    """Return True if these variables are those of this node. Seeds and tags are not compared."""
+def conflicts(node: Node, variables: Mapping[str, str]) -> dict[str, tuple[str | None, str | None]]:
+    """Return the present and the wanted value of each option in which a member differs from this node."""
     wanted = variables_of(node)
-    return all(variables.get(name) == wanted.get(name) for name in _IDENTITY)
+    return {
+        option: (variables.get(name), wanted.get(name))
+        for name, option in _IDENTITY.items()
+        if variables.get(name) != wanted.get(name)
+    }
 
 
 def parse_members(text: str) -> list[Member]:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from rosterd_node.command import main
+from rosterd_node.join_token import decode
 from rosterd_node.machine import read_own
 from rosterd_node.membership import KEYRING, SETTINGS, TAGS
 from testbed.balancer import Balancer
@@ -130,6 +133,46 @@ def test_range_of_ports_sets_a_count_and_a_single_port_ends_it(balancer: Balance
         machine.run("leave", "--force")
     finally:
         copy.kill()
+
+
+def outcome(output: str) -> dict:
+    """Return the JSON among the lines of both streams."""
+    (line,) = (line for line in output.splitlines() if line.startswith("{"))
+    return json.loads(line)
+
+
+def test_json_says_what_a_join_changes_and_a_dry_run_what_it_would(balancer: Balancer, machine: NodeMachine) -> None:
+    def changes(*options: str) -> list[str]:
+        before = machine.start("tag").communicate()[0]
+        expected = outcome(machine.join(balancer, "--json", "--dry-run", *options))
+        assert machine.start("tag").communicate()[0] == before
+        assert outcome(machine.join(balancer, "--json", *options)) == expected
+        assert (expected["changed"], expected["error"]) == (bool(expected["changes"]), None)
+        return expected["changes"]
+
+    assert changes("--tag=zone=eu,rack=1") == ["agent"]
+    assert changes("--tag=zone=eu", "--delete-tag=absent") == []
+    assert changes("--tag=zone=us", "--delete-tag=rack", "--exact-name") == ["name", "tags"]
+    tags = machine.run("tag")
+    assert tags == f"node=web1\nport={machine.web.port}\nrole=backend\nzone=us\n"
+
+    refusal = outcome(machine.join(balancer, "--json", "--role=shop", "--port=1", "--tag=zone=eu", code=1))
+    assert (refusal["changed"], refusal["conflicts"]) == (False, ["role", "port"])
+    assert "--role backend, not shop" in refusal["error"]
+    assert "both set and deleted" in machine.join(balancer, "--tag=zone=eu", "--delete-tag=zone", code=1)
+    assert machine.run("tag") == tags
+    machine.run("leave", "--force")
+
+
+def test_json_is_alone_on_standard_output(machine: NodeMachine) -> None:
+    def printed(arguments: str) -> dict:
+        command = f"{sys.executable} -m rosterd_node.command {arguments} --json 2>/dev/null"
+        return json.loads(machine.spawn("sh", "-c", command).communicate()[0])
+
+    assert printed(f"create --name=lb1 --address={machine.web.address}")["changed"]
+    token = printed("token --hours 1")
+    assert not token["changed"]
+    assert decode(token["token"], time.time()).expires == token["expires"]
 
 
 def test_join_that_waits_in_vain_names_the_check_and_is_undone(balancer: Balancer, machine: NodeMachine) -> None:

@@ -44,7 +44,7 @@ case "$*" in
     is-*) runs ;;
     stop*|disable*) ! runs || kill $(cat $pid); while runs; do sleep 0.05; done; rm -f $pid ;;
     restart*) "$0" stop; "$0" start ;;
-    enable*|start*)
+    start*)
         [ ! -e {directory}/broken ] || exit 1
         set -a
         eval "$(sed -n 's/^Environment=//p' {unit})"

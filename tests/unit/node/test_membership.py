@@ -13,8 +13,8 @@ from rosterd_node.membership import (
     Node,
     SettingsFileError,
     balancers_of,
+    conflicts,
     files_of,
-    is_described,
     leaving_tags,
     namesakes,
     parse_settings,
@@ -55,8 +55,8 @@ def test_only_a_web_node_waits_for_the_end_of_the_boot() -> None:
     "text", [UNVERSIONED, files_of(WEB)[1].text, UNVERSIONED.replace("=backend\n", ' = "backend"\r\n\n# mine\nA=b\n')]
 )
 def test_files_describe_the_same_node_with_other_seeds(text: str) -> None:
-    assert is_described(replace(WEB, seeds=("10.0.0.9",)), parse_settings(text))
-    assert not is_described(replace(WEB, port=3001), parse_settings(text))
+    assert conflicts(replace(WEB, seeds=("10.0.0.9",)), parse_settings(text)) == {}
+    assert conflicts(replace(WEB, port=3001), parse_settings(text)) == {"port": ("3000", "3001")}
 
 
 def test_join_keeps_the_lines_that_an_operator_has_added() -> None:
