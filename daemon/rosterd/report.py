@@ -28,6 +28,7 @@ from rosterd.services.routes import Unrouted
 from rosterd.services.table import ServiceTable
 from rosterd.services.unused_tags import UnusedTags
 from rosterd.settings import PolicySettings, ServiceSettings, TlsSettings
+from rosterd.settings.schema import PendingRestart
 from rosterd.system.mounts import StaleMount
 from rosterd.weights.effective import Weights
 from rosterd_node.endpoints import port_of
@@ -117,6 +118,7 @@ class Report:
     """The servers that time out, and go on responding to the requests that they have."""
     full_disks: tuple[str, ...] = ()
     """The balancer's folders that are on a full disk."""
+    pending_restart: PendingRestart = field(default_factory=PendingRestart)
     stale_mounts: tuple[StaleMount, ...] = ()
     paused_containers: tuple[str, ...] = ()
     own_name: str = ""

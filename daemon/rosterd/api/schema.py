@@ -1183,6 +1183,10 @@ class Facts(TypedDict):
     """Digests of the desired state, of what the file says, and of what HAProxy runs."""
     blueprint: Blueprint
     """The settings and the template."""
+    awaits_restart: list[str]
+    """Keys of the settings whose edit applies only when the daemon restarts."""
+    restart_drops_rpc_key: bool
+    """True if that edit removes or changes the key with which the daemon reaches its Serf agent."""
     action_error: str
     """Why the desired configuration could not be applied; empty if it could."""
     reloads: int

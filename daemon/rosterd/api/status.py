@@ -558,6 +558,8 @@ def status_frame(
         "crashing": crashing_answer(report),
         "full_disks": list(report.full_disks),
         "stale_mounts": [{"file": each.file, "renamed_to": each.renamed_to} for each in report.stale_mounts],
+        "awaits_restart": list(report.pending_restart.keys),
+        "restart_drops_rpc_key": report.pending_restart.drops_rpc_key,
         "paused_containers": list(report.paused_containers),
         "deploys": [_deploy(each) for each in report.deploys],
         "rule_differences": list(overview.rule_differences),

@@ -165,9 +165,7 @@ def addresses() -> Mapping[str, str]:
 
 
 def _for_this_machine(choices: Choices) -> Choices:
-    """Add what the machine decides. A balancer that is set up already keeps its way to its agent."""
-    rpc_key_file = "" if (ROOT / DROP_IN).exists() else str(wheel_install.RPC_KEY)
-    return replace(choices, has_ipv6_alone=_has_ipv6_alone(), rpc_key_file=rpc_key_file)
+    return replace(choices, has_ipv6_alone=_has_ipv6_alone())
 
 
 def _has_ipv6_alone() -> bool:

@@ -19,7 +19,7 @@ MAX_PORT: Final = 65_535
 _ROLE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 _ONE_BIND = re.compile(r"(?P<host>[^,]*):(?P<port>[0-9]+)")
 
-_HEADERS = {section: f"[{section}]\n" for section in ("serf", "proxy", "acme", "tls")}
+_HEADERS = {section: f"[{section}]\n" for section in ("proxy", "acme", "tls")}
 _HEADERS["services"] = '[[services]]\nname = "nodes"\n'
 """What a file without the section gets."""
 
@@ -40,8 +40,6 @@ class Choices:
     has_ipv6_alone: bool = False
     """True for a machine without IPv4: its HAProxy has to listen at `[::]`, since no host means every IPv4 address."""
     acme: bool = False
-    rpc_key_file: str = ""
-    """The key that the new agent asks for. Settings that the operator has written may lack it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,8 +96,6 @@ def assignments(choices: Choices, loaded: Settings) -> Iterator[Assignment]:
     """
     present = {"http_bind": loaded.proxy.http_bind, "stats_bind": loaded.proxy.stats_bind}
     wanted = {**present, "http_bind": _with_port(present["http_bind"], choices.http_port)}
-    if choices.rpc_key_file and loaded.serf.auth_key is None:
-        yield Assignment("serf", "auth_key_file", json.dumps(choices.rpc_key_file))
     if choices.acme and not loaded.acme.enabled:
         yield Assignment("acme", "enabled", "true")
     if choices.has_ipv6_alone:

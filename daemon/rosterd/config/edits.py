@@ -31,9 +31,9 @@ from rosterd.config.template import Template
 from rosterd.errors import RenderFailed, SettingsError, TemplateError
 from rosterd.members.table import EMPTY, Table
 from rosterd.policy.candidates import matching_members
-from rosterd.settings import Settings, changed_keys, keep_what_needs_restart, needs_restart, removed_services
+from rosterd.settings import Settings, changed_keys, keep_what_needs_restart, removed_services
 from rosterd.settings.overridden_keys import OverriddenKey, overridden_keys
-from rosterd.settings.schema import sharing_unchanged
+from rosterd.settings.schema import PendingRestart, sharing_unchanged
 from rosterd.system.event_loop import next_time
 from rosterd.system.file_reader import FileReader, FilesHang
 from rosterd.system.files import stamp_of
@@ -86,6 +86,7 @@ class Edits:
         self.rollout = rollout
         self.read_at = clock()
         """When the files were last found complete, and read."""
+        self.pending_restart = PendingRestart()
         self._sources = sources
         self._follow = follow
         self._combine = combine
@@ -94,7 +95,6 @@ class Edits:
         self._table = EMPTY
         self._clock = clock
         self._reader = FileReader()
-        self._ignored_keys: list[str] = []
         self._old_names: list[OldName] = []
         self._overridden: list[OverriddenKey] = []
         self._rejected_since: float | None = None
@@ -341,8 +341,8 @@ class Edits:
         """Return the edited settings, with old values for those that need a restart; raises the settings' error."""
         if isinstance(edited, SettingsError):
             raise edited
-        ignored = [key for key in changed_keys(current, edited) if needs_restart(key)]
-        if ignored and ignored != self._ignored_keys:
-            log.warning("settings.restart_needed", keys=ignored)
-        self._ignored_keys = ignored
+        pending = PendingRestart.of(current, edited)
+        if pending.keys and pending.keys != self.pending_restart.keys:
+            log.warning("settings.restart_needed", keys=list(pending.keys))
+        self.pending_restart = pending
         return keep_what_needs_restart(current, edited)

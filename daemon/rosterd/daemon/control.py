@@ -10,6 +10,7 @@ from functools import partial
 from rosterd import __version__
 from rosterd.certificates.other_certificates import OtherCertificates
 from rosterd.certificates.provider import CertificateProvider
+from rosterd.config.edits import Edits
 from rosterd.daemon.disk_watch import DiskWatch
 from rosterd.daemon.handover_watch import HandoverWatch
 from rosterd.daemon.lifecycle import Part
@@ -32,6 +33,7 @@ class Control:
     certificates: CertificateProvider
     other_certificates: OtherCertificates
     disks: DiskWatch
+    edits: Edits
     mounts: MountWatch
     handover: HandoverWatch
     notifications: Notifications
@@ -94,6 +96,7 @@ class Control:
             overloaded=loop.observer.overload.servers,
             blocked_udp=agent.snapshot.blocked_udp if agent.snapshot else None,
             full_disks=tuple(map(str, self.disks.full)),
+            pending_restart=self.edits.pending_restart,
             stale_mounts=self.mounts.stale,
             paused_containers=self.handover.paused,
             own_name=shown_name(agent.snapshot.agent) if agent.snapshot and agent.snapshot.agent else "",

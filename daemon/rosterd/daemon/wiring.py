@@ -168,6 +168,7 @@ def build_control(deps: Dependencies) -> Control:
             lambda: rollout.last_good_or_candidate.settings.proxy, deps.runtime, state.haproxy, referenced
         ),
         disks=disks,
+        edits=deps.edits,
         mounts=MountWatch(deps.edits, referenced),
         handover=HandoverWatch(rollout.newest.settings.proxy.config_file.parent),
         notifications=Notifications(reconciler, steering.errors, referenced),

@@ -245,6 +245,10 @@ def _file(finding: Finding, seen: Evidence) -> Ending | None:
     return _other(f"{file} is no longer in use, or no longer watched")
 
 
+def _rpc_key(_: Finding, seen: Evidence) -> Ending | None:
+    return _well("the settings have the RPC key that the agent accepts") if seen.status["agent"]["reachable"] else None
+
+
 def _readiness(_: Finding, seen: Evidence) -> Ending | None:
     return _well("the balancer is ready") if seen.status["ready"] else None
 
@@ -294,6 +298,7 @@ _OF_BALANCER: Final[Mapping[str, _Rule]] = {
     kinds.NOT_APPLIED.word: _change,
     kinds.FILE_REJECTED.word: _file,
     kinds.STALE_MOUNT.word: _always("rosterd no longer reads a stale mount at {subject}"),
+    kinds.RPC_KEY.word: _rpc_key,
     kinds.REPLACING.word: _always("no container of the balancer is paused any more"),
     kinds.DISK_FULL.word: _always("the disk has room again"),
     kinds.MESSAGE_WAITS.word: _always("no message waits any more"),

@@ -39,7 +39,10 @@ def serf_errors() -> Iterator[None]:
 def serf_error(error: serf_rpc.SerfRpcError) -> SerfError:
     match error:
         case serf_rpc.AuthRequired():
-            return SerfAuthRefused("an auth key is required; set serf.auth_key_file or serf.auth_key")
+            return SerfAuthRefused(
+                "an auth key is required; set serf.auth_key_file or serf.auth_key, or run this as root if "
+                "rosterd-node has set the agent up"
+            )
         case serf_rpc.AuthRefused():
             return SerfAuthRefused(f"the auth key (serf.auth_key, serf.auth_key_file) was refused: {error.reason}")
         case serf_rpc.CommandRefused():

@@ -24,6 +24,7 @@ from rosterd.services.spec import ServiceSettings
 from rosterd.settings.hosts import HostsSettings
 from rosterd.settings.notify import NotifySettings
 from rosterd.settings.overrides import Overrides, present_overrides
+from rosterd.settings.package_key import with_package_key
 from rosterd.settings.schema import Settings
 from rosterd.settings.sections import AdminSettings, PolicySettings, ProxySettings, SerfSettings
 from rosterd.settings.wording import reason_of
@@ -319,7 +320,7 @@ def load(path: Path | None, overrides: Overrides | None = None) -> Settings:
             found, conflicts = compat.rename_settings(source)
             has_old_keys |= bool(found)
             problems += conflicts
-        settings = Settings.model_validate(reduce(overridden, sources)).read_from(overrides)
+        settings = Settings.model_validate(with_package_key(reduce(overridden, sources))).read_from(overrides)
     except SettingsError as error:
         problems = [*error.problems, *problems]
     except ValidationError as error:
@@ -379,7 +380,7 @@ def _load_section(path: Path | None, name: str, model: type[SectionT]) -> Sectio
     files = _files(path)
     try:
         sources = map(_renamed, (*files.values(), from_variables(os.environ)))
-        return model.model_validate(reduce(overridden, sources).get(name, {}))
+        return model.model_validate(with_package_key(reduce(overridden, sources)).get(name, {}))
     except ValidationError as error:
         raise SettingsError(tuple(Mistakes(files, frozenset(os.environ)).sentences(error, name))) from error
 

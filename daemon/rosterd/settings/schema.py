@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from typing import Annotated, Final, Self, TypeVar
 
 from pydantic import AfterValidator, BaseModel, Field, PrivateAttr, WrapValidator, model_validator
@@ -308,6 +309,20 @@ def removed_services(old: Settings, new: Settings) -> tuple[str, ...]:
 
 def needs_restart(key: str) -> bool:
     return key in NEEDS_RESTART or key.partition(".")[0] in NEEDS_RESTART
+
+
+@dataclass(frozen=True, slots=True)
+class PendingRestart:
+    """What an edit changes only at the daemon's next start."""
+
+    keys: tuple[str, ...] = ()
+    drops_rpc_key: bool = False
+    """True if it removes or changes the RPC key in use."""
+
+    @classmethod
+    def of(cls, running: Settings, edited: Settings) -> PendingRestart:
+        keys = tuple(filter(needs_restart, changed_keys(running, edited)))
+        return cls(keys, drops_rpc_key=running.serf.auth_key not in (None, edited.serf.auth_key))
 
 
 def keep_what_needs_restart(old: Settings, new: Settings) -> Settings:

@@ -49,7 +49,11 @@ class SerfSettings(Section):
     """How to reach the local Serf agent, and which nodes the cluster should contain."""
 
     rpc_address: HostPort = Field("127.0.0.1:7373", description="Address of the local agent's RPC, host:port")
-    auth_key_file: Path | None = Field(None, description="A file that contains the key, instead of auth_key")
+    auth_key_file: Path | None = Field(
+        None,
+        description="A file that contains the key, instead of auth_key. Without either, the agent that `rosterd init` "
+        "has set up gets its own key, `/etc/rosterd-node/rpc_key`",
+    )
     auth_key: SecretStr | None = Field(None, validate_default=True, description="The agent's rpc_auth key")
     seeds: tuple[SeedName, ...] = Field(
         (),

@@ -115,15 +115,3 @@ def test_bind_setting_with_several_addresses_is_not_replaced() -> None:
     assert list(assignments(Choices(None, 80), loaded)) == []
     with pytest.raises(SetupRefused, match="set port 8080 there"):
         list(assignments(Choices(None, 8080), loaded))
-
-
-@pytest.mark.parametrize(
-    ("text", "key"), [("[proxy]\n", "new"), ("[serf]\n", "new"), ('[serf]\nauth_key = "own"\n', "own")]
-)
-def test_settings_without_a_key_get_that_of_the_new_agent(tmp_path, text, key):
-    file, key_file = tmp_path / "rosterd.toml", tmp_path / "rpc_key"
-    key_file.write_text("new\n")
-    file.write_text(text)
-    for assignment in assignments(Choices(rpc_key_file=str(key_file)), load(file)):
-        file.write_text(edited(text, assignment))
-    assert load(file).serf.plain_auth_key == key

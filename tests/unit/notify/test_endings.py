@@ -175,6 +175,7 @@ ENDS = {
     },
     ("stale mount", "stale mount"): {WELL: [{}]},
     ("unfinished replacement", "unfinished replacement"): {WELL: [{}]},
+    ("RPC key", "RPC key"): {WELL: [{}], LASTS: [NO_AGENT]},
     ("disk full", "disk full"): {WELL: [{}]},
     ("message waits", "message waits"): {WELL: [{}]},
 }

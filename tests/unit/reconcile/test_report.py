@@ -72,6 +72,8 @@ class TestStatus:
             "crashing": [],
             "full_disks": [],
             "stale_mounts": [],
+            "awaits_restart": [],
+            "restart_drops_rpc_key": False,
             "paused_containers": [],
             "blocked_udp": None,
             "message_error": "",

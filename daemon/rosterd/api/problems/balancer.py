@@ -115,6 +115,14 @@ def of_configuration(status: schema.Facts) -> Iterator[Problem]:
         yield _problem(kinds.RULES_DIFFER, row["text"])
 
 
+def of_restart(status: schema.Facts) -> Iterator[Problem]:
+    if status.get("restart_drops_rpc_key"):
+        text = "the settings no longer have the RPC key in use, so the daemon's next start may not reach its agent"
+        yield _problem(kinds.RPC_KEY, f"{text}: restore the key in [serf], or give the agent the new one too")
+    if keys := status.get("awaits_restart"):
+        yield _problem(kinds.AWAITS_RESTART, f"the edit of {', '.join(keys)} applies when the daemon restarts")
+
+
 def _failed_change(kind: Kind, error: str, default_file: str) -> Problem:
     """Return the problem, with the file that begins its error. A later name might be part of a quoted line.
 

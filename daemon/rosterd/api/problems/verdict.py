@@ -18,7 +18,8 @@ MAX_SHOWN: Final = 20
 """Problems shown of each kind; without a limit, members would control the size of the page."""
 
 _DETECTORS: Final = (
-    *(balancer.of_parts, balancer.of_gossip, balancer.of_configuration, balancer.of_files, hosts.of_hosts),
+    *(balancer.of_parts, balancer.of_gossip, balancer.of_configuration, balancer.of_restart, balancer.of_files),
+    hosts.of_hosts,
     *(certificates.of_acme, certificates.of_files, certificates.of_template),
     services.of_other_backends,
     *(services.of_services, services.of_logins, services.of_responses, services.of_releases),
