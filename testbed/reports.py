@@ -6,6 +6,7 @@ from dataclasses import replace
 from ipaddress import IPv4Address
 
 from rosterd.certificates.changes import CertificateFile
+from rosterd.config.listeners import Binds, Listeners, binds_of_settings
 from rosterd.members.table import EMPTY, advance, inherit
 from rosterd.model import AdminState, Backend, Desired, Nothing, Running, RunningServer
 from rosterd.model.fingerprint import of_desired, of_running
@@ -16,7 +17,7 @@ from rosterd.reconcile.health import NO_DETAILS
 from rosterd.reconcile.planning.planner import Planned
 from rosterd.reconcile.state import LastReload
 from rosterd.report import Report
-from rosterd.settings import PolicySettings, ServiceSettings
+from rosterd.settings import PolicySettings, ServiceSettings, Settings
 from testbed.members import EVERY_NAME, record, table_of
 
 NODES = ServiceSettings(name="nodes")
@@ -56,7 +57,7 @@ EARLY = Report(
     departed={},
     penalties={},
     services=(NODES,),
-    http_bind=":80",
+    listeners=Listeners(Binds.of(binds_of_settings(Settings()))),
     keeps_counters=False,
     certificates=(),
     time_of_day=1_800_000_000.0,

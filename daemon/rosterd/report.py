@@ -7,9 +7,10 @@ from dataclasses import dataclass, field
 
 from rosterd.certificates.acme.schedule import Schedule
 from rosterd.certificates.changes import CertificateFile
+from rosterd.config.listeners import Listeners
 from rosterd.members.flap_damping import Penalties
 from rosterd.members.table import Table
-from rosterd.model import Action, Address, Member, Running, RunningServer, ServerKey
+from rosterd.model import Action, Address, Endpoint, Member, Running, RunningServer, ServerKey
 from rosterd.model.changed_files import ChangedFile, RequestedReloads
 from rosterd.model.fingerprint import Generation
 from rosterd.model.member import BlockedUdp, HostProblem, MissingNode
@@ -83,7 +84,7 @@ class Report:
     departed: Mapping[ServerKey, float]
     penalties: Penalties
     services: tuple[ServiceSettings, ...]
-    http_bind: str
+    listeners: Listeners
     keeps_counters: bool
     """Whether HAProxy's counters outlive a reload."""
     certificates: tuple[CertificateFile, ...]
@@ -119,6 +120,7 @@ class Report:
     full_disks: tuple[str, ...] = ()
     """The balancer's folders that are on a full disk."""
     pending_restart: PendingRestart = field(default_factory=PendingRestart)
+    checked_by_keepalived: Endpoint | None = None
     stale_mounts: tuple[StaleMount, ...] = ()
     paused_containers: tuple[str, ...] = ()
     own_name: str = ""

@@ -24,8 +24,10 @@ from pathlib import Path
 import pytest
 
 from demo.traffic.load import Load, LoadPlan, failures
-from rosterd.cli.shared_address import CONFIGURATION, HANDOVER, SharedAddress, configuration
+from rosterd.cli.shared_address import HANDOVER, SharedAddress, configuration
+from rosterd.config.listeners import Listeners
 from rosterd.settings import load as load_settings
+from rosterd.system.keepalived import CONFIGURATION
 from testbed.balancer import HAPROXY_HOME, Balancer, throughout, until
 from testbed.haproxy_process import ISLAND_PORT
 from testbed.island import SHARED, Island, SharedNetwork
@@ -82,7 +84,9 @@ class Router:
         for name in (CONFIGURATION, HANDOVER):
             (self.root / name).parent.mkdir(parents=True)
         packaged = (HAPROXY_HOME / "standalone" / "keepalived.conf").read_text(encoding="utf-8")
-        text = configuration(shared, load_settings(settings_file), packaged, "")
+        settings = load_settings(settings_file)
+        listeners = Listeners.of(settings.proxy.config_file.read_text(encoding="utf-8"), settings)
+        text = configuration(shared, settings, listeners, packaged, "")
         text = text.replace(f"/usr/share/rosterd/{CHECK}", check).replace(f"/{HANDOVER}", str(self.root / HANDOVER))
         (self.root / CONFIGURATION).write_text(text, encoding="utf-8")
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from rosterd.cli.balancer_setup import AGENT_SETTINGS, DROP_IN, PACKAGED
-from rosterd.cli.shared_address import CONFIGURATION
+from rosterd.system.keepalived import CONFIGURATION
 
 DROP_IN_TEXT = "[Service]\n" + "# a line that fills the file\n" * 100
 ROOM = 2_000
@@ -28,8 +28,11 @@ if room:
     resource.setrlimit(resource.RLIMIT_FSIZE, (room, room))
 with undone_on_failure() as undo:
     setup = BalancerSetup(root / "haproxy.cfg", undo, root)
-    setup.run(["create"])
+    setup.set_up_agent(["create"])
+    setup.start_daemon()
+    setup.start_haproxy()
     setup.share_address("of the shared address")
+print(*sorted(setup.changes))
 """
 
 PROGRAM = f"""#!/bin/sh
@@ -51,7 +54,9 @@ case $step in
     "systemctl enable "*) echo "$step" > "$notes/enabled"; : > "$notes/boots" ;;
     "systemctl disable rosterd") rm -f "$notes/enabled" ;;
     "systemctl disable haproxy") rm -f "$notes/boots" ;;
-    "systemctl start rosterd") echo of the daemon > "$root/haproxy.cfg" ;;
+    "systemctl start rosterd") echo of the daemon > "$root/haproxy.cfg"; : > "$notes/daemon" ;;
+    "systemctl stop rosterd") rm -f "$notes/daemon" ;;
+    "systemctl show rosterd") [ -e "$notes/daemon" ] && echo 4711 || echo 0 ;;
     "systemctl stop haproxy") end_haproxy ;;
     "systemctl restart haproxy")
         end_haproxy
@@ -111,11 +116,11 @@ def state_of(root: Path) -> dict[str, str]:
 
 
 def test_machine_becomes_a_balancer_and_a_second_run_changes_nothing(root: Path) -> None:
-    assert run(root).returncode == 0
+    assert run(root).stdout.split() == ["agent", "daemon", "haproxy", "keepalived"]
     done, pid = state_of(root), (root / "notes/haproxy").read_text()
     assert done["notes/haproxy"] == str(root / "haproxy.cfg")
     assert (done[DROP_IN], done[CONFIGURATION]) == (DROP_IN_TEXT, "of the shared address")
-    assert run(root).returncode == 0
+    assert run(root).stdout == "\n"
     assert (state_of(root), (root / "notes/haproxy").read_text()) == (done, pid)
 
 
@@ -131,6 +136,20 @@ def test_full_disk_leaves_the_machine_as_it_was(root: Path) -> None:
     before = state_of(root)
     done = run(root, room=ROOM)
     assert (done.returncode, "File too large" in done.stderr) == (1, True), done.stderr
+    assert state_of(root) == before
+
+
+def test_operators_haproxy_comes_back_after_a_killed_run_and_a_failed_one(root: Path) -> None:
+    run(root, KILLED="systemctl daemon-reload")
+    assert run(root, FAILS="systemctl enable keepalived").returncode == 1
+    assert state_of(root)["notes/haproxy"] == "own.cfg"
+
+
+def test_failure_on_a_balancer_keeps_its_drop_in(root: Path) -> None:
+    run(root)
+    (root / PACKAGED).write_text("[Service]\n# of a later release\n", encoding="utf-8")
+    before = state_of(root)
+    assert run(root, FAILS="systemctl daemon-reload").returncode == 1
     assert state_of(root) == before
 
 

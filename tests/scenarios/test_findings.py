@@ -52,6 +52,7 @@ OF_SETTINGS = {
     "outdated-route-test",
 }
 OF_MACHINE = {"port-taken", "port-shared", "stale-mount"}
+IN_OTHER_FILES = {"closed-check-port", "missing-secret", "contradicted-setting"}
 ERRORS = {
     "invalid-settings": (3, "proxy.retries", {"proxy": {"retries": -1}}),
     "invalid-template": (4, ".j2:2", {"template": "global\n{{ nothing }}\n"}),
@@ -83,7 +84,13 @@ def ids_of(balancer):
 
 
 def test_each_kind_has_a_case():
-    assert {kind.id for kind in Kind} == {*OF_SERVERS, *OF_OTHER_LINES, *OF_SETTINGS, *OF_MACHINE, *ERRORS}
+    assert {kind.id for kind in Kind} == {
+        *OF_SERVERS,
+        *OF_OTHER_LINES,
+        *OF_SETTINGS,
+        *OF_MACHINE,
+        *ERRORS,
+    } | IN_OTHER_FILES
 
 
 def test_findings_about_servers(balancer):

@@ -75,6 +75,7 @@ SCENES: dict[str, Json] = {
     "file rejected": {"changed_files": [{"file": "a.map", "rejected": True, "reason": QUOTED, "due_in_s": None}]},
     "file waits": {"changed_files": [{"file": "b.map", "rejected": False, "reason": "too soon.", "due_in_s": 9.0}]},
     "unfinished replacement": {"paused_containers": ["3f2a9c0d1b7e"]},
+    "closed check port": {"closed_check_port": "127.0.0.1:80"},
     "restart needed": {"awaits_restart": ["log.level"]},
     "RPC key": {"awaits_restart": ["serf.auth_key"], "restart_drops_rpc_key": True},
     "stale mount": {"stale_mounts": [{"file": "/etc/haproxy.cfg.j2", "renamed_to": "haproxy.cfg.j2~"}]},

@@ -26,8 +26,12 @@ SOURCES = {
 LITERAL = re.compile(r"(?:`|\b(?:[Rr]un|see) )((?:rosterd-(?:host|deploy)|rosterd |docker |journalctl|systemctl)[^`]*)")
 
 WITHOUT_ROSTERCTL = (
-    *(f"rosterd/cli/{name}" for name in ("balancer.py", "balancer_setup.py", "shared_address.py", "rolling/")),
+    *(
+        f"rosterd/cli/{name}"
+        for name in ("balancer.py", "balancer_setup.py", "init_report.py", "swap.py", "shared_address.py", "rolling/")
+    ),
     *(f"rosterd_node/{name}.py" for name in ("command", "joining", "local_agent", "machine", "renaming")),
+    "rosterd/config/review/binds.py",
     "rosterd/releases/script.py",
     "rosterd_node/registrar/sidecars/",
     "rosterd_node/replacement.py",

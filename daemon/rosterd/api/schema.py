@@ -1183,6 +1183,8 @@ class Facts(TypedDict):
     """Digests of the desired state, of what the file says, and of what HAProxy runs."""
     blueprint: Blueprint
     """The settings and the template."""
+    closed_check_port: str | None
+    """The address and port at which keepalived checks HAProxy, if no `bind` line listens there."""
     awaits_restart: list[str]
     """Keys of the settings whose edit applies only when the daemon restarts."""
     restart_drops_rpc_key: bool

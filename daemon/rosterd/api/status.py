@@ -64,6 +64,7 @@ from rosterd.services.claims import REMEMBER_S
 from rosterd.services.routes import default_service
 from rosterd.settings import ServiceSettings
 from rosterd.weights.effective import Effective, Weights
+from rosterd_node.endpoints import join_endpoint
 from rosterd_node.hosts.listing import IMAGE, MAX_CONTAINERS, RELEASE
 
 MAX_LINES, MAX_FILES, MAX_HOST_NAMES, MAX_SESSIONS = 100, 100, 20, 10
@@ -360,7 +361,7 @@ def _ejected(report: Report, weights: Weights) -> list[Ejected]:
 
 def _routing(report: Report, service: ServiceSettings, *, is_default: bool) -> schema.Routing:
     return {
-        "bind": service.bind or report.http_bind,
+        "bind": ",".join(each.address for each in report.listeners.of_service(service)),
         "hosts": list(service.hosts),
         "paths": list(service.paths),
         "urls": urls_of(report, service, is_default=is_default),
@@ -560,6 +561,7 @@ def status_frame(
         "stale_mounts": [{"file": each.file, "renamed_to": each.renamed_to} for each in report.stale_mounts],
         "awaits_restart": list(report.pending_restart.keys),
         "restart_drops_rpc_key": report.pending_restart.drops_rpc_key,
+        "closed_check_port": _closed_check_port(report),
         "paused_containers": list(report.paused_containers),
         "deploys": [_deploy(each) for each in report.deploys],
         "rule_differences": list(overview.rule_differences),
@@ -580,6 +582,11 @@ def status_frame(
         "blocked_udp": _blocked_udp(report),
         "message_error": report.message_error,
     }
+
+
+def _closed_check_port(report: Report) -> str | None:
+    checked = report.checked_by_keepalived
+    return join_endpoint(str(checked[0]), checked[1]) if checked and report.listeners.lacks(checked) else None
 
 
 def _blocked_udp(report: Report) -> schema.BlockedUdp | None:

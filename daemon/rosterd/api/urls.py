@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
+from rosterd.config.listeners import Bind
 from rosterd.report import Report
 from rosterd.settings import ServiceSettings
 
@@ -12,26 +14,26 @@ ANY_HOST: Final = "*"
 
 
 def urls_of(report: Report, service: ServiceSettings, *, is_default: bool) -> list[str]:
-    if service.bind:
-        return [f"tcp://{ANY_HOST}:{_first_port(service.bind)}"]
+    binds = report.listeners.of_service(service)
+    if not binds:
+        return []
+    if service.mode == "tcp" or not any(each.is_http for each in binds):
+        return [f"tcp://{ANY_HOST}:{binds[0].port}"]
     if not (service.hosts or service.paths or is_default):
         return []
-    origins = [_origin(report, host) for host in service.hosts[:MAX_URLS] or [ANY_HOST]]
+    origins = [_origin(report, binds, host) for host in service.hosts[:MAX_URLS] or [ANY_HOST]]
     return [origin + path for origin in origins for path in service.paths or ["/"]][:MAX_URLS]
 
 
-def _origin(report: Report, host: str) -> str:
-    if _has_https(report, host):
-        port = report.tls.public_port or _first_port(report.tls.bind)
-        return f"https://{host}:{port}".removesuffix(":443")
-    return f"http://{host}:{_first_port(report.http_bind)}".removesuffix(":80")
+def _origin(report: Report, binds: Sequence[Bind], host: str) -> str:
+    plain = [each.port for each in binds if each.is_http and not each.has_tls]
+    secure = [each.port for each in binds if each.is_http and each.has_tls]
+    if secure and (not plain or _has_https(report, host)):
+        return f"https://{host}:{report.tls.public_port or secure[0]}".removesuffix(":443")
+    return f"http://{host}:{plain[0]}".removesuffix(":80")
 
 
 def _has_https(report: Report, host: str) -> bool:
     if report.acme:
         return report.acme.has_certificate(host) or bool(report.tls.client_ca_file)
     return report.tls.is_on and any(file.expires_at for file in report.certificates)
-
-
-def _first_port(binds: str) -> str:
-    return binds.partition(",")[0].rpartition(":")[2]

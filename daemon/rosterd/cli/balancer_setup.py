@@ -5,30 +5,34 @@ Rules:
 - A step that fails, or Ctrl-C, has the steps before it undone: the machine is as it was.
 - A run that was killed is completed by the next one. Each step finds out whether it is done, and then changes nothing.
 - Debian's `haproxy.cfg` is neither read by rosterd nor changed: a drop-in has HAProxy's unit take the file of rosterd.
+- A running HAProxy is touched last, so that it serves until the daemon's file is there.
 - Files are replaced whole: a full disk leaves the old one.
 """
 
 from __future__ import annotations
 
 import contextlib
-import os
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final
 
-from rosterd.cli.shared_address import CONFIGURATION
+import psutil
+
 from rosterd.errors import SetupRefused
 from rosterd.paths import PACKAGED_DROP_IN, UNIT_DROP_IN
+from rosterd.proxy.process import listening_process
 from rosterd.system.files import Rights, replace_file, rights_of
+from rosterd.system.keepalived import CONFIGURATION
 
 PACKAGED: Final = PACKAGED_DROP_IN
 DROP_IN: Final = UNIT_DROP_IN
 AGENT_SETTINGS: Final = "etc/rosterd-node/agent.env"
 NODE_COMMAND: Final = "rosterd-node"
+AGENT_UNIT: Final = "rosterd-agent"
 
 AS_IT_WAS: Final = "the machine is as it was before this command"
 
@@ -50,6 +54,8 @@ class BalancerSetup:
         self._drop_in = root / DROP_IN
         self._agent_settings = root / AGENT_SETTINGS
         self._keepalived = root / CONFIGURATION
+        self.changes: set[str] = set()
+        """The parts that the steps so far have changed."""
 
     @property
     def has_begun(self) -> bool:
@@ -58,30 +64,60 @@ class BalancerSetup:
 
     def haproxy_is_ours(self) -> bool:
         """Return whether the running HAProxy uses the daemon's configuration."""
-        asked = ["systemctl", "show", "--property=MainPID", "--value", "haproxy"]
-        pid = subprocess.run(asked, stdout=subprocess.PIPE, text=True, check=False).stdout.strip()  # noqa: S603
+        master = running_haproxy()
         try:
-            return os.fsencode(self._config_file) in Path(f"/proc/{int(pid)}/cmdline").read_bytes().split(b"\0")
-        except (OSError, ValueError):
+            return master is not None and str(self._config_file) in master.cmdline()
+        except psutil.Error:
             return False
 
-    def run(self, agent_arguments: Sequence[str]) -> None:
-        """Make this machine a balancer, whose agent is set up by `rosterd-node` with these arguments.
+    def set_up_agent(self, arguments: Sequence[str]) -> None:
+        """Have `rosterd-node` start the agent with these arguments, in place of the one of Debian's package `serf`."""
+        if _is("enabled", "serf"):
+            self._undo.callback(_try, "systemctl", "enable", "--now", "--quiet", "serf")
+        if not self._agent_settings.exists():
+            self._undo.callback(_try, NODE_COMMAND, "leave")
+        before = self._agent_state()
+        _run(NODE_COMMAND, *arguments, problem="the Serf agent was not set up; its own message is above")
+        if self._agent_state() != before:
+            self.changes.add("agent")
 
-        Raises:
-            SetupRefused: a step failed.
-        """
-        self._set_up_agent(agent_arguments)
-        self._prepare_haproxy()
-        self._start()
+    def _agent_state(self) -> tuple[bytes | None, str]:
+        settings = self._agent_settings.read_bytes() if self._agent_settings.exists() else None
+        return settings, _shown(AGENT_UNIT, "InvocationID")
+
+    def start_daemon(self) -> None:
+        """Start the daemon, and wait for its file. HAProxy stays as it is, and so does the next boot."""
+        if _shown("rosterd", "MainPID") == "0":
+            self.changes.add("daemon")
+            if not self.has_begun:  # a file that an earlier run has left would pass for today's
+                self._config_file.unlink(missing_ok=True)
+            if not self._config_file.exists():
+                self._undo.callback(self._config_file.unlink, missing_ok=True)
+            self._undo.callback(_try, "systemctl", "stop", "rosterd")
+        # `start` alone would start HAProxy too, and wait until that runs with the daemon's file.
+        command = ("systemctl", "start", "--no-block", "--job-mode=ignore-requirements", "rosterd")
+        _run(*command, problem="the daemon does not start")
+        if not _wait(self._config_file.exists, FILE_WITHIN_S):
+            raise SetupRefused("the daemon has written no configuration: `journalctl -u rosterd` says why")
+
+    def start_haproxy(self, sockets: Iterable[Path] = ()) -> None:
+        """Have HAProxy run with the daemon's file, which has these unix sockets, also after a boot."""
+        self._enable_units()
+        is_ours = self.haproxy_is_ours()
+        self._take_unit(is_ours=is_ours)
+        if not is_ours:
+            _remove_old_sockets(sockets)
+            problem = "HAProxy does not start: see the warnings above. Its journal may lack the cause, because of -q"
+            _run("systemctl", "restart", "haproxy", problem=problem)
 
     def share_address(self, text: str) -> None:
         """Have keepalived run with this configuration. The address can move if it has another one now."""
         present = self._keepalived.read_text(encoding="utf-8") if self._keepalived.exists() else None
-        if present == text and _try("systemctl", "is-active", "--quiet", "keepalived"):
+        if present == text and _is("active", "keepalived"):
             return
+        self.changes.add("keepalived")
         self._undo.callback(self._give_keepalived_back, present)
-        if not _try("systemctl", "is-enabled", "--quiet", "keepalived"):
+        if not _is("enabled", "keepalived"):
             self._undo.callback(_try, "systemctl", "disable", "--quiet", "keepalived")
         write_settings(self._keepalived, text)
         _run("systemctl", "enable", "--quiet", "keepalived", problem="keepalived is not enabled")
@@ -96,47 +132,63 @@ class BalancerSetup:
             write_settings(self._keepalived, text)
             _try("systemctl", "reload-or-restart", "keepalived")
 
-    def _set_up_agent(self, arguments: Sequence[str]) -> None:
-        """Have `rosterd-node` start the agent, in place of the one of Debian's package `serf`."""
-        if _try("systemctl", "is-enabled", "--quiet", "serf"):
-            self._undo.callback(_try, "systemctl", "enable", "--now", "--quiet", "serf")
-        if not self._agent_settings.exists():
-            self._undo.callback(_try, NODE_COMMAND, "leave")
-        _run(NODE_COMMAND, *arguments, problem="the Serf agent was not set up; its own message is above")
+    def _enable_units(self) -> None:
+        for unit, part in (("rosterd", "daemon"), ("haproxy", "haproxy")):
+            if not _is("enabled", unit):
+                self.changes.add(part)
+                self._undo.callback(_try, "systemctl", "disable", "--quiet", unit)
+        _run("systemctl", "enable", "--quiet", "rosterd", "haproxy", problem="the services are not enabled")
 
-    def _prepare_haproxy(self) -> None:
+    def _take_unit(self, *, is_ours: bool) -> None:
         """Make HAProxy's unit use the daemon's configuration from its next start."""
         text = self._packaged.read_text(encoding="utf-8")
-        if not self._drop_in.exists() or self._drop_in.read_text(encoding="utf-8") != text:
-            is_active = _try("systemctl", "is-active", "--quiet", "haproxy")
-            self._undo.callback(self._give_haproxy_back, "restart" if is_active else "stop")
+        present = self._drop_in.read_text(encoding="utf-8") if self._drop_in.exists() else None
+        if is_ours:
+            if present != text:
+                self._undo.callback(self._restore_drop_in, present)
+        elif _is("active", "haproxy"):  # the drop-in of a killed run would keep the operator's file from coming back
+            self._undo.callback(self._give_haproxy_back, None, "restart")
+        else:
+            self._undo.callback(self._give_haproxy_back, present, "stop")
+        if present != text or not is_ours:
+            self.changes.add("haproxy")
             self._drop_in.parent.mkdir(parents=True, exist_ok=True)
             write_settings(self._drop_in, text)
         _run("systemctl", "daemon-reload", problem="systemd does not read its units")
 
-    def _give_haproxy_back(self, action: str) -> None:
-        self._drop_in.unlink(missing_ok=True)
-        with contextlib.suppress(OSError):  # an operator's drop-in is there
-            self._drop_in.parent.rmdir()
-        _try("systemctl", "daemon-reload")
-        _try("systemctl", action, "haproxy")
+    def _give_haproxy_back(self, drop_in: str | None, action: str) -> None:
+        self._restore_drop_in(drop_in)
+        if action == "restart":
+            _try("systemctl", "reset-failed", "haproxy")  # the new one's attempts count against the limit of starts
+        if not _try("systemctl", action, "haproxy"):
+            sys.stderr.write(f"rosterd: `systemctl {action} haproxy` has failed: `journalctl -u haproxy` says why\n")
 
-    def _start(self) -> None:
-        """Start the daemon, and HAProxy with the daemon's file as soon as there is one."""
-        if not self._config_file.exists():  # the next run would start HAProxy with what this one has left
-            self._undo.callback(self._config_file.unlink, missing_ok=True)
-        if not _try("systemctl", "is-enabled", "--quiet", "rosterd"):
-            self._undo.callback(_try, "systemctl", "disable", "--now", "--quiet", "rosterd")
-        if not _try("systemctl", "is-enabled", "--quiet", "haproxy"):
-            self._undo.callback(_try, "systemctl", "disable", "--quiet", "haproxy")
-        _run("systemctl", "enable", "--quiet", "rosterd", "haproxy", problem="the services are not enabled")
-        # `start` alone would wait until the daemon is ready, which needs an HAProxy that runs with the daemon's file.
-        _run("systemctl", "start", "--no-block", "rosterd", problem="the daemon does not start")
-        if not _wait(self._config_file.exists, FILE_WITHIN_S):
-            raise SetupRefused("the daemon has written no configuration: `journalctl -u rosterd` says why")
-        if not self.haproxy_is_ours():
-            problem = "HAProxy does not start: see the warnings above. Its journal may lack the cause, because of -q"
-            _run("systemctl", "restart", "haproxy", problem=problem)
+    def _restore_drop_in(self, text: str | None) -> None:
+        if text is None:
+            self._drop_in.unlink(missing_ok=True)
+            with contextlib.suppress(OSError):  # an operator's drop-in is there
+                self._drop_in.parent.rmdir()
+        else:
+            write_settings(self._drop_in, text)
+        _try("systemctl", "daemon-reload")
+
+
+def running_haproxy() -> psutil.Process | None:
+    """Return the master process of the unit `haproxy`."""
+    try:
+        pid = int(_shown("haproxy", "MainPID"))
+        return psutil.Process(pid) if pid else None
+    except (ValueError, psutil.Error):
+        return None
+
+
+def _remove_old_sockets(paths: Iterable[Path]) -> None:
+    """Remove those of the HAProxy before. It has started as root, so the new one could not replace them."""
+    for path in paths:
+        holder = listening_process(path)
+        with contextlib.suppress(psutil.Error):
+            if path.is_socket() and (holder is None or holder.name() == "haproxy"):
+                path.unlink()
 
 
 @contextmanager
@@ -154,7 +206,7 @@ def undone_on_failure() -> Iterator[ExitStack]:
 
 def wait_until_ready() -> bool:
     """Wait until the daemon is ready; return False if it is not in time."""
-    return _wait(lambda: _try("systemctl", "is-active", "--quiet", "rosterd"), READY_WITHIN_S)
+    return _wait(lambda: _is("active", "rosterd"), READY_WITHIN_S)
 
 
 def write_settings(path: Path, text: str) -> None:
@@ -179,6 +231,16 @@ def _run(*command: str, problem: str) -> None:
 def _try(*command: str) -> bool:
     """Run a program without its output; return whether it succeeded."""
     return subprocess.run(command, capture_output=True, check=False).returncode == 0  # noqa: S603  as above
+
+
+def _is(state: str, unit: str) -> bool:
+    return _try("systemctl", f"is-{state}", "--quiet", unit)
+
+
+def _shown(unit: str, name: str) -> str:
+    """Return a property of a unit."""
+    command = ["systemctl", "show", f"--property={name}", "--value", unit]
+    return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False).stdout.strip()  # noqa: S603
 
 
 def _wait(condition: Callable[[], bool], within_s: float) -> bool:

@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rosterd.admin.http.certificate import certificate_of
 from rosterd.api.problems import OPEN_GOSSIP, SOON_S
@@ -25,6 +27,7 @@ from rosterd.config.ignored_settings import ignored_settings
 from rosterd.config.older_templates import outdated_lines
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
+from rosterd.config.review.binds import closed_check_port, contradicted_binds
 from rosterd.config.review.finding import Finding, fact_and_remedy, of_sentences
 from rosterd.config.review.kinds import Kind
 from rosterd.config.review.server_lines import unequal_static_weights
@@ -48,9 +51,14 @@ from rosterd.proxy.config_text.state_file import reads_server_state
 from rosterd.serf.rpc import gossip_encryption
 from rosterd.services.routes import unintended_default
 from rosterd.settings import Settings, doubtful_values, ignored_variables
+from rosterd.settings.load import overridden
 from rosterd.settings.overridden_keys import overridden_keys
 from rosterd.system import mounts
 from rosterd.system.file_reader import FilesHang, read_within
+from rosterd.system.keepalived import read_checked_endpoint
+
+if TYPE_CHECKING:
+    from rosterd.cli.stand_ins import StandIns
 
 AGENT_WITHIN_S = 1.0
 """How long `check` waits for the agent; without a response, it checks the files alone."""
@@ -62,18 +70,45 @@ def check(settings_file: Path | None, child: RenderChild, options: Options = USU
     template_file = None
     try:
         options.check_accepted()
-        loaded = load_within(settings_file)
-        template_file = loaded.proxy.template_file
-        _collect(loaded, settings_file, Renderer(child), report)
+        with _stand_ins(options) as stand_ins:
+            loaded = load_within(settings_file, partial(_amended, options.template_file, stand_ins))
+            template_file = loaded.proxy.template_file
+            collect(loaded, settings_file, Renderer(child), report, stand_ins)
     except Exception as error:
         report.end_with_error(error, str(settings_file or "settings"), str(template_file or "template"))
         raise
     return report.end(template_file)
 
 
-def _collect(loaded: Settings, settings_file: Path | None, renderer: Renderer, report: Report) -> None:
+@contextmanager
+def _stand_ins(options: Options) -> Iterator[StandIns | None]:
+    if not options.lacks_secrets:
+        yield None
+        return
+    from rosterd.cli.stand_ins import StandIns  # noqa: PLC0415  it loads the libraries of certificates
+
+    with TemporaryDirectory(prefix="rosterd-stand-ins-") as folder:
+        yield StandIns(Path(folder))
+
+
+def _amended(template_file: Path | None, stand_ins: StandIns | None, content: Mapping[str, Any]) -> Mapping[str, Any]:
+    if template_file is not None and isinstance(content.get("proxy", {}), dict):
+        content = overridden(content, {"proxy": {"template_file": str(template_file.absolute())}})
+    return stand_ins.in_settings(content) if stand_ins else content
+
+
+class Checked(NamedTuple):
+    revision: ConfigRevision
+    text: str
+    """What it renders without servers."""
+
+
+def collect(
+    loaded: Settings, settings_file: Path | None, renderer: Renderer, report: Report, stand_ins: StandIns | None = None
+) -> Checked:
     """Read the template, and let `haproxy -c` check the rendered text, without servers and with samples."""
     revision = asyncio.run(revision_of(loaded, settings_file, renderer, lambda name: report.add([_deprecated(name)])))
+    options = report.options
     certificate_of(loaded.admin)
     if loaded.notify.is_on:
         from rosterd.cli.notify import checked_receivers  # noqa: PLC0415  without [notify], none of it is loaded
@@ -85,21 +120,33 @@ def _collect(loaded: Settings, settings_file: Path | None, renderer: Renderer, r
     samples = [sample_backends(sampled, ()), sample_backends(sampled)]
     texts = [asyncio.run(_text_of(renderer, sampled, backends)) for backends in samples]
     # An error ends the command, so these come first: one run shows all that a file needs.
-    report.add(asyncio.run(review(renderer, sampled, is_strict=report.options.is_strict)))
+    report.add(asyncio.run(review(renderer, sampled, is_strict=options.is_strict, is_for_init=options.is_for_init)))
     revision.check_rules()
     check_against_daemon(revision)
-    of_haproxy = check_texts(loaded.proxy, texts, revision.template.source, certificates.copies)
+    tried = texts
+    if stand_ins:
+        tried = [stand_ins.in_text(text, loaded.proxy) for text in texts]
+        report.add(stand_ins.findings())
+    of_haproxy = check_texts(loaded.proxy, tried, revision.template.source, certificates.copies)
     with suppress(FilesHang):
-        overridden = read_within(partial(overridden_keys, settings_file))
-        report.add(of_sentences(Kind.OVERRIDDEN_SETTING, map(str, overridden)))
+        keys = read_within(partial(overridden_keys, settings_file))
+        report.add(of_sentences(Kind.OVERRIDDEN_SETTING, map(str, keys)))
+    with suppress(FilesHang):
+        if not options.is_for_init:
+            report.add(
+                closed_check_port(read_within(read_checked_endpoint), revision.listeners, revision.template.label)
+            )
     with suppress(FilesHang, OSError):
         report.add(read_within(partial(_stale_mounts, settings_file, loaded.proxy.template_file)))
     report.add(_of_settings(revision.settings))
-    report.add(_of_certificates(loaded, certificates))
+    report.add(contradicted_binds(loaded, revision.listeners))
+    if not (stand_ins and stand_ins.replaces_certificates):
+        report.add(_of_certificates(loaded, certificates))
     report.add(_of_template(revision, texts[0]))
     report.add(map(_of_haproxy, of_haproxy))
     report.add(_slow_render(renderer, sampled, samples[1]))
     report.add(_unwatched(sampled, texts[1]))
+    return Checked(revision, texts[0])
 
 
 def _deprecated(name: OldName) -> Finding:

@@ -25,6 +25,11 @@ class Options:
     fails_on_warning: bool = False
     accepted: tuple[str, ...] = ()
     as_json: bool = False
+    template_file: Path | None = None
+    """It replaces `proxy.template_file`."""
+    lacks_secrets: bool = False
+    is_for_init: bool = False
+    """`init` judges the ports itself, and removes the sockets of the HAProxy that it replaces."""
 
     def check_accepted(self) -> None:
         """Raise a usage error for an id that is unknown, or that of an error."""
@@ -63,6 +68,10 @@ class Report:
             if not self.options.as_json:
                 _print(finding)
 
+    @property
+    def cannot_start(self) -> bool:
+        return any(each.kind.level is Level.OBSTACLE for each in self._findings)
+
     def end_with_error(self, error: Exception, settings_file: str, template_file: str) -> None:
         """Print the JSON, if that is wanted. The error's own text is printed as for any command."""
         if self.options.as_json:
@@ -73,10 +82,9 @@ class Report:
         """Print the last line, which scripts read, or the JSON. Return the exit code."""
         kinds = dict.fromkeys(finding.kind for finding in self._findings)
         failing = [kind.id for kind in kinds if self.options.level_of(kind) is Level.ERROR]
-        cannot_start = any(kind.level is Level.OBSTACLE for kind in kinds)
         if self.options.as_json:
             self._print_json(has_passed=not failing)
-        elif cannot_start:
+        elif self.cannot_start:
             verdict = "HAProxy will not start until you remove the causes that are named first above"
             click.echo(f"rosterd: {verdict}", err=True)
         elif failing:
@@ -84,7 +92,7 @@ class Report:
             click.echo(f"rosterd: the warnings fail this check: remove their causes, or add {options}", err=True)
         else:
             click.echo(f"settings, template {template_file} and the configuration made from them are valid")
-        if cannot_start and self.options.is_strict:
+        if self.cannot_start and self.options.is_strict:
             return ProxyError.exit_code
         return 1 if failing else 0
 

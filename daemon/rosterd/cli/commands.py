@@ -651,6 +651,13 @@ def roll(
 
 @app.listed(CONFIGURE, "Validate the settings and the template.", click.Command)
 @_settings
+@click.option(
+    "--template",
+    type=_PATH,
+    metavar="FILE",
+    help="The template, with its includes beside it [default: from the settings]",
+)
+@_flag("--without-secrets", help="Use a stand-in for each secret file that is missing, as in CI")
 @click.option("--strict", is_flag=True, help="Exit with code 6 also if HAProxy could not start on this machine.")
 @_flag("--fail-on-warning", help="Exit with code 1 if there is a warning")
 @click.option(
@@ -658,7 +665,14 @@ def roll(
 )
 @_json
 def check(
-    *, settings: Path | None, strict: bool, fail_on_warning: bool, accepted: tuple[str, ...], as_json: bool
+    *,
+    settings: Path | None,
+    template: Path | None,
+    without_secrets: bool,
+    strict: bool,
+    fail_on_warning: bool,
+    accepted: tuple[str, ...],
+    as_json: bool,
 ) -> int:
     """Validate settings and template, and run `haproxy -c` on the rendered configuration, with and without servers.
 
@@ -670,7 +684,14 @@ def check(
         from rosterd.cli import check as file_check
         from rosterd.cli.check_report import Options
 
-        options = Options(is_strict=strict, fails_on_warning=fail_on_warning, accepted=accepted, as_json=as_json)
+        options = Options(
+            is_strict=strict,
+            fails_on_warning=fail_on_warning,
+            accepted=accepted,
+            as_json=as_json,
+            template_file=template,
+            lacks_secrets=without_secrets,
+        )
         return file_check.check(settings, child, options)
 
 
@@ -727,7 +748,12 @@ def render(*, settings: Path | None, members_file: str | None, static: bool) -> 
 @_flag("--acme", "with_acme", help="Get certificates automatically; this accepts the CA's terms of service")
 @click.option("--vip", metavar="ADDRESS/PREFIX", help="Virtual IP address, which keepalived moves between balancers")
 @click.option("--vip-interface", metavar="NAME", help="Interface for that address [default: the one in its network]")
+@_flag("--prepare", help="Leave HAProxy and keepalived as they are, so that machines can join before --swap")
+@_flag("--swap", help="Replace a running HAProxy as the last step, and start it again if the new one fails")
+@_flag("--allow-empty", help="Swap even if a service has no healthy server")
 @_flag("--dry-run", help="Print the files that would be written")
+@_json
+@_flag("--with-token", help="Put a token for other machines into the JSON")
 def init(
     *,
     settings: Path | None,
@@ -740,21 +766,35 @@ def init(
     with_acme: bool,
     vip: str | None,
     vip_interface: str | None,
+    prepare: bool,
+    swap: bool,
+    allow_empty: bool,
     dry_run: bool,
+    as_json: bool,
+    with_token: bool,
 ) -> int:
     """Make this machine a balancer of a new cluster, or of the one that `--join` names. Needs systemd.
 
-    In a terminal, the first run prompts for each value that no option gives.
+    In a terminal, the first run prompts for each value that no option gives. A second run changes nothing.
+    `--json` prints `changed`, `changes`, `serves` and `error`, also after a failure.
     """
-    from rosterd.cli import balancer
+    from rosterd.cli import balancer, init_report
     from rosterd.cli.first_settings import Choices
-    from rosterd.cli.shared_address import shared_address
 
-    if vip is None and vip_interface is not None:
-        raise click.UsageError("--vip-interface needs --vip")
+    for is_wrong, mistake in (
+        (vip is None and vip_interface is not None, "--vip-interface needs --vip"),
+        (allow_empty and not swap, "--allow-empty needs --swap"),
+        (with_token and not as_json, "--with-token needs --json"),
+        (prepare and swap, "--prepare and --swap exclude each other: run one after the other"),
+        (dry_run and (as_json or prepare), "--dry-run prints the files of a whole run: leave out --json and --prepare"),
+    ):
+        if is_wrong:
+            raise click.UsageError(mistake)
     choices = Choices(address, http_port, role, node_port, acme=with_acme)
-    shared = None if vip is None else shared_address(vip, vip_interface)
-    return (balancer.show if dry_run else balancer.init)(settings, choices, name, join, shared)
+    request = balancer.Request(settings, choices, name, join, vip, vip_interface, prepare, swap, allow_empty)
+    if dry_run:
+        return balancer.show(request)
+    return init_report.as_json(request, with_token=with_token) if as_json else init_report.as_text(request)
 
 
 @app.listed(SET_UP, "Run the daemon in the foreground.", click.Command)

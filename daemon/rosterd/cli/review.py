@@ -41,7 +41,9 @@ _NEWCOMER = replace(SAMPLES[0], name="sample-new", id=4, address=IPv4Address("19
 """It sorts before the samples, and so moves each of them to another position."""
 
 
-async def review(renderer: Renders, revision: ConfigRevision, *, is_strict: bool) -> list[Finding]:
+async def review(
+    renderer: Renders, revision: ConfigRevision, *, is_strict: bool, is_for_init: bool = False
+) -> list[Finding]:
     """Review the template. The shipped one is reviewed only for `sticky = "source"`, and with `is_strict`."""
     template, proxy = revision.template, revision.settings.proxy
     predicts_start = template.has_own_lines or is_strict
@@ -52,7 +54,7 @@ async def review(renderer: Renders, revision: ConfigRevision, *, is_strict: bool
     findings: list[Finding] = []
     try:
         if predicts_start:
-            findings = read_within(partial(_of_machine, sampled.text, proxy, version_of(version)))
+            findings = read_within(partial(_of_machine, sampled.text, proxy, version_of(version), is_for_init))
     except FilesHang as error:
         if is_strict:
             raise ProxyError(f"cannot tell whether HAProxy starts: its files were {error}") from error
@@ -70,18 +72,19 @@ def _with_services(proxies: Iterable[Proxy], revision: ConfigRevision) -> Iterat
             yield proxy, service
 
 
-def _of_machine(text: str, proxy: ProxySettings, version: Version) -> list[Finding]:
-    """Return the obstacles to a start, and then the warnings."""
+def _of_machine(text: str, proxy: ProxySettings, version: Version, is_for_init: bool) -> list[Finding]:  # noqa: FBT001
+    """Return the obstacles to a start, and then the warnings. `init` itself deals with an old HAProxy."""
     lines, running = text.split("\n"), master_of(proxy).process_context()
 
     def obstacle(kind: Kind, line: Line, why: str) -> Finding:
         (number, words), (cause, remedy) = line, fact_and_remedy(why)
         return Finding(kind, f"{_CANNOT_START} with `{words}`: {cause}", remedy, lines[number - 1])
 
-    obstacles = [obstacle(Kind.CANNOT_START, *each) for each in start_problems(text, proxy, running, version)]
+    problems = start_problems(text, proxy, running, version, removes_sockets=is_for_init)
+    obstacles = [obstacle(Kind.CANNOT_START, *each) for each in problems]
     obstacles += (obstacle(Kind.MISSING_ADDRESS, *each) for each in missing_addresses(text, running))
     warnings = []
-    for (number, words), port, who, is_sharing in competitors(text, proxy, running, version):
+    for (number, words), port, who, is_sharing in () if is_for_init else competitors(text, proxy, running, version):
         if is_sharing:
             effect = f"{who} listens on port {port} too, and takes a share of the clients of `{words}`"
             warnings.append(Finding(Kind.PORT_SHARED, effect, "stop it once this balancer runs", lines[number - 1]))

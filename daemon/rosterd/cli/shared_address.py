@@ -28,7 +28,7 @@ import shutil
 import signal
 import socket
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface, ip_network
@@ -38,18 +38,17 @@ from typing import Final
 import click
 import psutil
 
+from rosterd.config.listeners import Bind, Listeners
 from rosterd.errors import ProxyUnreachable, SetupRefused
-from rosterd.model import Address
+from rosterd.model import Address, Endpoint
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.settings import Settings, bind_endpoints, load, split_host_port
+from rosterd.settings import Settings, load, split_host_port
 from rosterd.system import vrrp
+from rosterd.system.keepalived import CONFIGURATION, OURS, checked_endpoint
 from rosterd.system.network import new_connections_held, open_connections, read_addresses
 
 ROOT: Final = Path("/")
 PACKAGED: Final = "usr/share/rosterd/keepalived.conf"
-CONFIGURATION: Final = "etc/keepalived/keepalived.conf"
-OURS: Final = "\n$ROSTERD="
-"""Marks a configuration that `rosterd init` wrote."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,8 +134,18 @@ def shared_address(text: str, interface: str | None) -> SharedAddress:
     return SharedAddress(address, interface)
 
 
-def configuration(shared: SharedAddress, settings: Settings, packaged: str, present: str) -> str:
+def configuration(
+    shared: SharedAddress,
+    settings: Settings,
+    listeners: Listeners,
+    packaged: str,
+    present: str,
+    *,
+    addresses: Collection[Address] = (),
+) -> str:
     """Return keepalived's configuration; `present` is that of the machine, empty if it has none.
+
+    `addresses` are those that the machine has now. With a shared one, the standby would check the holder.
 
     Raises:
         SetupRefused: the present one is the operator's, or the checks do not reach HAProxy or rosterd.
@@ -146,9 +155,10 @@ def configuration(shared: SharedAddress, settings: Settings, packaged: str, pres
             f"/{CONFIGURATION} is not from `rosterd init`, and is not replaced: add what /{PACKAGED} has to it yourself"
         )
     text = present if present.strip() else packaged
+    own = set(addresses) - {shared.address.ip, *_shared_in(present)}
     values = {
         "INTERFACE": shared.interface,
-        "HAPROXY": _clients_endpoint(shared, settings),
+        "HAPROXY": _checked_endpoint(shared, listeners, own, present),
         "ROSTERD": _admin_endpoint(settings),
     }
     if f"\n$ADDRESS={shared.address}\n" not in text:  # else the operator may have chosen another id
@@ -169,17 +179,50 @@ def _interface_of(address: IPv4Interface | IPv6Interface) -> str | None:
     return None
 
 
-def _clients_endpoint(shared: SharedAddress, settings: Settings) -> str:
-    """Return where this machine reaches its own HAProxy, which has to listen at every address."""
-    has_http = settings.serves_http
-    binds = settings.proxy.http_bind if has_http else ",".join(one.bind or "" for one in settings.services)
-    for address, port in bind_endpoints(binds):
-        if address.is_unspecified and address.version >= shared.address.version:
-            return f"{'127.0.0.1' if address.version == 4 else '::1'} {port}"
-    raise SetupRefused(
-        f"HAProxy listens at {binds}, and clients have to reach it at {shared.address.ip}: have it listen at every "
-        f"address, with {'[::]' if shared.address.version == 6 else ''}:PORT in the settings"
-    )
+def _checked_endpoint(shared: SharedAddress, listeners: Listeners, own: Collection[Address], present: str) -> str:
+    """Return where keepalived checks this machine's HAProxy. The present choice stays as long as it works."""
+    binds = listeners.known.all
+    candidates = list(_reachable(sorted(binds, key=_check_rank), own))
+    candidates += _reachable(listeners.assumed.all, own)
+    if not candidates:
+        raise SetupRefused(
+            f"keepalived has to check HAProxy at an address of this machine, other than {shared.address.ip}: add a "
+            "section `frontend keepalived` with the line `bind 127.0.0.1:8405` to the template"
+        )
+    before = checked_endpoint(present)
+    address, port = before if before is not None and before in candidates else candidates[0]
+    return f"{address} {port}"
+
+
+def _check_rank(bind: Bind) -> tuple[bool, bool, bool]:
+    """Sort those last at which each check would reach a server, or be logged as a failed handshake."""
+    return not bind.is_http, bind.has_tls, not bind.has_backend
+
+
+def _reachable(binds: Iterable[Bind], own: Collection[Address]) -> Iterator[Endpoint]:
+    for address, port in (each.endpoints[0] for each in binds):
+        if address.is_unspecified:
+            yield ip_address("127.0.0.1" if address.version == 4 else "::1"), port
+        elif address.is_loopback or address in own:
+            yield address, port
+
+
+def _shared_in(text: str) -> tuple[Address, ...]:
+    """Return the addresses that move, with any that the operator has added."""
+    try:
+        return virtual_router(text).addresses
+    except SetupRefused:
+        return ()
+
+
+def unreached(shared: SharedAddress, listeners: Listeners) -> str:
+    """Return a warning if no client of the shared address reaches a backend; otherwise an empty text."""
+    address = shared.address.ip
+    listening = (own for each in listeners.known.all if each.has_backend for own, _ in each.endpoints)
+    if any(own == address or (own.is_unspecified and own.version >= address.version) for own in listening):
+        return ""
+    remedy = f"have it listen at every address, with {'[::]' if address.version == 6 else ''}:PORT"
+    return f"HAProxy accepts no clients at {address}: {remedy}" if listeners.is_complete else ""
 
 
 def _admin_endpoint(settings: Settings) -> str:

@@ -13,6 +13,7 @@ from rosterd.config.template import MAX_SOURCE, SHIPPED_PREFIX, Part, Template, 
 from rosterd.errors import SettingsError, TemplateError
 from rosterd.paths import SETTINGS_FILE, override_files
 from rosterd.settings import Settings, load, old_names
+from rosterd.settings.load import Amendment
 from rosterd.system.file_reader import FilesHang, read_within
 from rosterd.system.files import decoded, read_regular
 
@@ -138,10 +139,10 @@ def _included_names(source: str, label: str) -> tuple[str, ...]:
     return included_names(source, label)
 
 
-def load_within(settings_file: Path | None) -> Settings:
+def load_within(settings_file: Path | None, amend: Amendment = dict) -> Settings:
     """Read the settings with a deadline. Raises `SettingsError`."""
     try:
-        return read_within(partial(load, settings_file))
+        return read_within(partial(load, settings_file, amend=amend))
     except FilesHang as error:
         raise SettingsError((f"{settings_file}: {error}",)) from error
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from rosterd.config.access_check import check_access_rules, enforces_declared_allow
+from rosterd.config.listeners import Listeners
 from rosterd.config.template import Template
 from rosterd.config.template_rules import broken_rules, rule_samples
 from rosterd.config.template_types import Variables
@@ -34,7 +35,6 @@ from rosterd.proxy.config_text.node_comments import node_comments
 from rosterd.proxy.config_text.own_servers import OwnServer, own_servers_in, with_own_servers
 from rosterd.proxy.config_text.parser import ConfigParser, ParsedSection, frame_digest, with_factors
 from rosterd.proxy.config_text.shipped_check import shipped_timeout
-from rosterd.proxy.config_text.start_requirements import read_needs
 from rosterd.services.blocks import DeclaredService
 from rosterd.services.canaries import stand_ins
 from rosterd.services.rule_sets import Rulebook
@@ -81,7 +81,9 @@ class ConfigRevision:
     settings: Settings
     template: Template
     structure: str = field(compare=False)
+    listeners: Listeners = field(compare=False, repr=False)
     binds: frozenset[Endpoint] = field(compare=False)
+    """Where HAProxy and the daemon listen."""
     broken_rules: tuple[str, ...] = field(compare=False)
     """A sentence for each rule of `template_rules` that the template breaks."""
     section_names: frozenset[str] = field(compare=False)
@@ -136,11 +138,13 @@ class ConfigRevision:
         without_servers = variables(structure, settings.proxy, services, (), tls=settings.tls)
         broken = broken_rules(template, trial, settings.proxy, services, settings.tls)
         effective = tuple(effective_service(each, settings.proxy, services) for each in services)
+        listeners = Listeners.of(trial.empty, settings)
         tried = cls(
             settings,
             template,
             structure,
-            binds=frozenset((*settings.binds(), *_own_binds(template, trial.empty))),
+            listeners=listeners,
+            binds=listeners.endpoints.union(settings.daemon_binds()),
             broken_rules=broken,
             section_names=frozenset(each.head.name for each in empty) - {""},
             own_servers=own_servers_in(trial.empty),
@@ -294,15 +298,6 @@ def _check_is_configuration(template: Template, text: str) -> None:
     """Raise `TemplateError` for an empty or cut-off file, which the lines that rosterd adds would make valid."""
     if PROBE not in text and not any(section.head.has_servers for _, section in section_texts(text)):
         raise TemplateError(f"{template.label}: has no `backend` or `listen` section: write one for each service")
-
-
-def _own_binds(template: Template, text: str) -> Iterator[Endpoint]:
-    """Yield where a template listens that routes by itself. The settings do not have these addresses."""
-    if template.uses_routes:
-        return
-    for listener in read_needs(text).listeners:
-        if listener.transport == "tcp":
-            yield from listener.endpoints
 
 
 def _check_requests(services: Iterable[ServiceSettings], sampled: Iterable[ParsedSection]) -> Mapping[str, str]:

@@ -13,6 +13,7 @@ from rosterd.certificates.provider import CertificateProvider
 from rosterd.config.edits import Edits
 from rosterd.daemon.disk_watch import DiskWatch
 from rosterd.daemon.handover_watch import HandoverWatch
+from rosterd.daemon.keepalived_watch import KeepalivedWatch
 from rosterd.daemon.lifecycle import Part
 from rosterd.daemon.mount_watch import MountWatch
 from rosterd.daemon.notifications import Notifications
@@ -35,6 +36,7 @@ class Control:
     disks: DiskWatch
     edits: Edits
     mounts: MountWatch
+    keepalived: KeepalivedWatch
     handover: HandoverWatch
     notifications: Notifications
     feed: CounterFeed
@@ -51,6 +53,7 @@ class Control:
             self.other_certificates.run,
             self.disks.run,
             self.mounts.run,
+            self.keepalived.run,
             self.handover.run,
             partial(self.feed.serve, self.steering.canaries),
             partial(self.feed.serve, self.steering.deploys),
@@ -119,7 +122,8 @@ class Control:
             set_aside=decider.steering.aside,
             claims=loop.catalog.claims if settings.declared else None,
             unused_tags=loop.catalog.unused_tags,
-            http_bind=settings.client_binds,
+            listeners=revision.listeners,
+            checked_by_keepalived=self.keepalived.checked,
             settings_digest=settings_digest(settings),
             tls=settings.tls,
             unrouted=settings.proxy.unrouted,

@@ -31,6 +31,7 @@ from rosterd.config.rule_files import with_usable_rule_files
 from rosterd.daemon.control import Control
 from rosterd.daemon.disk_watch import DiskWatch
 from rosterd.daemon.handover_watch import HandoverWatch
+from rosterd.daemon.keepalived_watch import KeepalivedWatch
 from rosterd.daemon.lifecycle import Part
 from rosterd.daemon.maintenance import Maintenance
 from rosterd.daemon.mount_watch import MountWatch
@@ -42,6 +43,7 @@ from rosterd.members.table import balancers_of
 from rosterd.model import Address, Balancers, Snapshot
 from rosterd.model.member import BalancerState, MissingNode
 from rosterd.model.seed import parse_seed
+from rosterd.paths import UNIT_DROP_IN
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.installer import Checker, Installer
 from rosterd.proxy.outgoing_use import OutgoingUse, master_of, read_outgoing
@@ -87,6 +89,7 @@ from rosterd.steering.trial_requests import TrialRequests
 from rosterd.system.sd_notify import Notifier
 from rosterd.telemetry.metrics import Metrics
 from rosterd.telemetry.trace import traces
+from rosterd_node.membership import SETTINGS as AGENT_SETTINGS
 
 log = structlog.get_logger(__name__)
 
@@ -170,6 +173,7 @@ def build_control(deps: Dependencies) -> Control:
         disks=disks,
         edits=deps.edits,
         mounts=MountWatch(deps.edits, referenced),
+        keepalived=KeepalivedWatch(),
         handover=HandoverWatch(rollout.newest.settings.proxy.config_file.parent),
         notifications=Notifications(reconciler, steering.errors, referenced),
         feed=feed,
@@ -208,6 +212,11 @@ async def _workers_of(
     return await read_workers(master, servers, services, further), outgoing
 
 
+def _awaits_swap() -> bool:
+    """Return whether `rosterd init` has set up the agent, but has not given HAProxy's unit the daemon's file."""
+    return os.access(AGENT_SETTINGS, os.F_OK) and not os.access(f"/{UNIT_DROP_IN}", os.F_OK)
+
+
 def balancer_answers(control: Control, master: Master) -> Mapping[str, Answer]:
     reconciler, workers_of = control.reconciler, partial(_workers_of, control, master)
 
@@ -232,7 +241,8 @@ def balancer_answers(control: Control, master: Master) -> Mapping[str, Answer]:
     async def use(payload: bytes, *, closes: bool = False) -> bytes:
         name, services = server_use_query.asked_in(payload)
         if reasons := control.report().not_ready:
-            return server_use_query.refusal_of("; ".join(reasons))
+            is_prepared = not reconciler.startup.is_complete and _awaits_swap()
+            return server_use_query.before_swap() if is_prepared else server_use_query.refusal_of("; ".join(reasons))
         try:
             if closes:
                 await close(name, services)

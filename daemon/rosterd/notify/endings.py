@@ -299,6 +299,7 @@ _OF_BALANCER: Final[Mapping[str, _Rule]] = {
     kinds.FILE_REJECTED.word: _file,
     kinds.STALE_MOUNT.word: _always("rosterd no longer reads a stale mount at {subject}"),
     kinds.RPC_KEY.word: _rpc_key,
+    kinds.CLOSED_CHECK_PORT.word: _always("keepalived no longer checks a port without a `bind` line"),
     kinds.REPLACING.word: _always("no container of the balancer is paused any more"),
     kinds.DISK_FULL.word: _always("the disk has room again"),
     kinds.MESSAGE_WAITS.word: _always("no message waits any more"),

@@ -47,7 +47,7 @@ class _Expected(ProcessContext):
 
 
 def start_problems(
-    text: str, proxy: ProxySettings, running: ProcessContext | None, version: Version
+    text: str, proxy: ProxySettings, running: ProcessContext | None, version: Version, *, removes_sockets: bool = False
 ) -> list[tuple[Line, str]]:
     """Return each line for which HAProxy lacks a path or a right, and why. A mount that hangs blocks the caller."""
     context, needs = running or _expected_context(proxy), needs_of(text)
@@ -59,7 +59,8 @@ def start_problems(
     needs.open_files = list(map(_with_spare_files, needs.open_files))
     found = [*path_and_right_problems(needs, context, version), *_owner_problems(needs, context)]
     found += _unreadable_files(text, proxy, context)
-    found += foreign_sockets(needs, context)
+    if not removes_sockets:
+        found += foreign_sockets(needs, context)
     return sorted(found)
 
 

@@ -18,6 +18,7 @@ node is out of the traffic. The response to both is a JSON object:
 | `slow_start_s` | the longest slow start of these services |
 | `serves`, `sessions` | whether it gets new requests, and how many are in progress; all that older releases read |
 | `error` | instead of all others: why the balancer does not know |
+| `prepared` | true beside `error` if it will not know before `rosterd init --swap` |
 
 `rosterd_node/verdicts.py` reads the responses, and adds them up.
 
@@ -40,7 +41,7 @@ from rosterd.model.member import ServerUse
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
 from rosterd_node.verdicts import CLOSE, QUERY
 
-__all__ = ["CLOSE", "QUERY", "answer_of", "asked_in", "payload_for", "refusal_of"]
+__all__ = ["CLOSE", "QUERY", "answer_of", "asked_in", "before_swap", "payload_for", "refusal_of"]
 
 MAX_REASON: Final = 200
 """Three reasons of this length in JSON fit into `MAX_PAYLOAD` with the other fields."""
@@ -68,6 +69,11 @@ def asked_in(payload: bytes) -> tuple[str, tuple[str, ...]]:
 def answer_of(use: ServerUse) -> bytes:
     fields = {key: _plain(value) if isinstance(value, str) else value for key, value in asdict(use).items()}
     return json.dumps(fields, separators=(",", ":")).encode()
+
+
+def before_swap() -> bytes:
+    """Return the response of a balancer between `rosterd init --prepare` and the swap."""
+    return json.dumps({"error": "its HAProxy does not use rosterd's file yet", "prepared": True}).encode()
 
 
 def refusal_of(reason: str) -> bytes:

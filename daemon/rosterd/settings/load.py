@@ -6,7 +6,7 @@ import copy
 import os
 import re
 import tomllib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from difflib import get_close_matches
 from functools import lru_cache, reduce
@@ -302,7 +302,11 @@ def _is_list(kind: object) -> bool:
     return get_origin(kind) is tuple or any(map(_is_list, get_args(kind)))
 
 
-def load(path: Path | None, overrides: Overrides | None = None) -> Settings:
+Amendment = Callable[[Mapping[str, Any]], Mapping[str, Any]]
+"""Changes the keys of all sources before they are validated."""
+
+
+def load(path: Path | None, overrides: Overrides | None = None, amend: Amendment = dict) -> Settings:
     """Read the settings from a file (None: from the defaults), the override files unless given, and the environment.
 
     Raises:
@@ -320,7 +324,8 @@ def load(path: Path | None, overrides: Overrides | None = None) -> Settings:
             found, conflicts = compat.rename_settings(source)
             has_old_keys |= bool(found)
             problems += conflicts
-        settings = Settings.model_validate(with_package_key(reduce(overridden, sources))).read_from(overrides)
+        content = amend(with_package_key(reduce(overridden, sources)))
+        settings = Settings.model_validate(content).read_from(overrides)
     except SettingsError as error:
         problems = [*error.problems, *problems]
     except ValidationError as error:

@@ -80,10 +80,6 @@ class Settings(Section):
         return (*self.services, *self.samples)
 
     @property
-    def serves_http(self) -> bool:
-        return bool(self.declared) or any(service.mode == "http" for service in self.services)
-
-    @property
     def overrides(self) -> Overrides:
         """The override files that these settings were read from."""
         return self._overrides
@@ -93,14 +89,9 @@ class Settings(Section):
         made._overrides = overrides  # noqa: SLF001  of the same class
         return made
 
-    @property
-    def client_binds(self) -> str:
-        """The addresses that accept the clients of HTTP services, separated by commas."""
-        return f"{self.proxy.http_bind},{self.tls.bind}" if self.tls.is_on else self.proxy.http_bind
-
-    def binds(self) -> tuple[Endpoint, ...]:
-        """Return the endpoints on which the balancer listens; 0.0.0.0 and :: stand for all of its addresses."""
-        return tuple(endpoint for _, text in self._binds() for endpoint in bind_endpoints(text))
+    def daemon_binds(self) -> tuple[Endpoint, ...]:
+        """Return the endpoints on which the daemon itself listens; 0.0.0.0 and :: stand for all of its addresses."""
+        return tuple(bind_endpoints(f"{self.proxy.runtime_bind or ''},{self.admin.listen}"))
 
     def _binds(self) -> Iterator[tuple[str, str]]:
         """Yield the keys of all listening addresses of HAProxy and the daemon, with their values."""

@@ -100,7 +100,8 @@ def test_acme_turns_https_on(has_ipv6_alone, binds):
     written = tomllib.loads(with_choices(SHIPPED.read_text(encoding="utf-8"), choices))
     written.pop("version", None)
     loaded = Settings.model_validate(written)
-    assert (loaded.client_binds, list(assignments(choices, loaded))) == (binds, [])
+    assert loaded.tls.is_on
+    assert (f"{loaded.proxy.http_bind},{loaded.tls.bind}", list(assignments(choices, loaded))) == (binds, [])
 
 
 def test_choice_that_has_no_effect_on_the_settings_is_refused() -> None:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from ipaddress import ip_interface
+from ipaddress import ip_address, ip_interface
 from pathlib import Path
 
 import pytest
 
-from rosterd.cli.shared_address import SharedAddress, configuration, shared_address, virtual_router
+from rosterd.cli.shared_address import SharedAddress, configuration, shared_address, unreached, virtual_router
+from rosterd.config.listeners import Binds, Listeners, binds_of_settings
 from rosterd.errors import SetupRefused
 from rosterd.settings import Settings
 
@@ -21,12 +22,23 @@ def values_of(text: str) -> dict[str, str]:
     return {name: value for name, _, value in lines}
 
 
+def shipped(shared, settings, packaged, present):
+    return configuration(shared, settings, Listeners(Binds.of(binds_of_settings(settings))), packaged, present)
+
+
+def checked(text, present=""):
+    """Return where keepalived checks a HAProxy with this file, on a machine that holds the shared addresses."""
+    addresses = set(map(ip_address, ("10.0.0.5", "10.0.0.200", "10.0.0.201")))
+    listeners = Listeners.of(text, Settings())
+    return values_of(configuration(SHARED, Settings(), listeners, PACKAGED, present, addresses=addresses))["HAPROXY"]
+
+
 def with_proxy(**proxy: str) -> Settings:
     return Settings.model_validate({"proxy": proxy})
 
 
 def test_configuration_has_the_values_of_this_machine() -> None:
-    text = configuration(SHARED, with_proxy(http_bind=":8080"), PACKAGED, "")
+    text = shipped(SHARED, with_proxy(http_bind=":8080"), PACKAGED, "")
     assert values_of(text) == {
         "ADDRESS": "10.0.0.200/24",
         "INTERFACE": "eth1",
@@ -38,32 +50,57 @@ def test_configuration_has_the_values_of_this_machine() -> None:
 
 @pytest.mark.parametrize(("address", "router_id"), [("10.0.1.0/16", "255"), ("2001:db8::1:7/64", "7")])
 def test_router_id_is_valid_and_equal_on_each_balancer(address: str, router_id: str) -> None:
-    text = configuration(SharedAddress(ip_interface(address), "eth0"), with_proxy(http_bind="[::]:80"), PACKAGED, "")
+    text = shipped(SharedAddress(ip_interface(address), "eth0"), with_proxy(http_bind="[::]:80"), PACKAGED, "")
     assert (values_of(text)["ROUTER_ID"], values_of(text)["HAPROXY"]) == (router_id, "::1 80")
 
 
 def test_edits_of_the_operator_are_kept() -> None:
-    edited = configuration(SHARED, Settings(), PACKAGED, "").replace("ROUTER_ID=200", "ROUTER_ID=7") + "# mine\n"
-    text = configuration(SHARED, with_proxy(http_bind=":8080"), PACKAGED, edited)
+    edited = shipped(SHARED, Settings(), PACKAGED, "").replace("ROUTER_ID=200", "ROUTER_ID=7") + "# mine\n"
+    text = shipped(SHARED, with_proxy(http_bind=":8080"), PACKAGED, edited)
     assert text == edited.replace("127.0.0.1 80", "127.0.0.1 8080")
 
 
 def test_configuration_written_by_the_operator_is_not_replaced() -> None:
     with pytest.raises(SetupRefused, match="not from `rosterd init`"):
-        configuration(SHARED, Settings(), PACKAGED, "vrrp_instance mine {\n}\n")
+        shipped(SHARED, Settings(), PACKAGED, "vrrp_instance mine {\n}\n")
+
+
+def test_daemon_that_keepalived_cannot_reach_is_refused() -> None:
+    with pytest.raises(SetupRefused, match="over TCP without TLS"):
+        shipped(SHARED, Settings.model_validate({"admin": {"listen": "unix:/run/rosterd/admin.sock"}}), PACKAGED, "")
 
 
 @pytest.mark.parametrize(
-    ("settings", "problem"),
+    ("text", "endpoint"),
     [
-        ({"proxy": {"http_bind": "10.0.0.5:80"}}, "have it listen at every address"),
-        ({"proxy": {"http_bind": "10.0.0.200:80"}}, "have it listen at every address"),
-        ({"admin": {"listen": "unix:/run/rosterd/admin.sock"}}, "over TCP without TLS"),
+        ("listen www\nbind :443 ssl", "127.0.0.1 443"),
+        ("listen www\nbind :443 ssl\nbind :8080", "127.0.0.1 8080"),
+        ("listen db\nmode tcp\nbind [::]:5432", "::1 5432"),
+        ("listen www\nbind 10.0.0.200:80,10.0.0.5:81", "10.0.0.5 81"),
+        ("listen www\nbind 10.0.0.200:80\nfrontend keepalived\nbind 127.0.0.1:8405", "127.0.0.1 8405"),
+        ('listen www\nbind ":${PORT}"', "127.0.0.1 80"),
+        ('listen www\nbind ":${PORT}"\nbind :81', "127.0.0.1 81"),
     ],
 )
-def test_health_checks_that_cannot_reach_their_program_are_refused(settings: dict[str, object], problem: str) -> None:
-    with pytest.raises(SetupRefused, match=problem):
-        configuration(SHARED, Settings.model_validate(settings), PACKAGED, "")
+def test_keepalived_checks_a_listener_of_the_file(text, endpoint):
+    assert checked(text) == endpoint
+
+
+@pytest.mark.parametrize("address", ["10.0.0.200:80", "10.0.0.201:80", "10.0.0.6:80", "/run/www.sock", "quic4@:443"])
+def test_file_without_a_listener_of_this_machine_alone_is_refused(address):
+    present = shipped(SHARED, Settings(), PACKAGED, "").replace("    $ADDRESS\n", "    $ADDRESS\n10.0.0.201\n")
+    with pytest.raises(SetupRefused, match=r"bind 127\.0\.0\.1:8405"):
+        checked(f"listen www\nbind {address}", present)
+
+
+def test_present_check_stays_while_it_has_a_listener():
+    assert checked("listen www\nbind :81\nbind :80", shipped(SHARED, Settings(), PACKAGED, "")) == "127.0.0.1 80"
+
+
+@pytest.mark.parametrize(("bind", "warns"), [("10.0.0.5:80", True), ("10.0.0.200:80", False), (":80", False)])
+def test_shared_address_without_clients_is_a_warning(bind, warns):
+    listeners = Listeners.of(f"listen www\nbind {bind}\nfrontend stats\nbind :1936", Settings())
+    assert bool(unreached(SHARED, listeners)) == warns
 
 
 @pytest.mark.parametrize(
@@ -81,7 +118,7 @@ def test_address_that_cannot_be_shared_is_refused(text: str, interface: str | No
 
 
 def test_handover_reads_addresses_and_interval_that_the_operator_has_edited() -> None:
-    text = configuration(SHARED, Settings(), PACKAGED, "").replace("advert_int 0.5", "advert_int 1  # nopreempt")
+    text = shipped(SHARED, Settings(), PACKAGED, "").replace("advert_int 0.5", "advert_int 1  # nopreempt")
     text = text.replace("    $ADDRESS\n", "    $ADDRESS\n  10.0.0.201 dev eth1\n ! 10.0.0.9\n")
     text = text.replace("    track_script {", "virtual_ipaddress_excluded {\n fd00::1/64\n}\ntrack_script {")
     text += "vrrp_instance other {\n nopreempt\n virtual_ipaddress {\n 10.9.9.9\n }\n}\n"

@@ -176,6 +176,7 @@ ENDS = {
     ("stale mount", "stale mount"): {WELL: [{}]},
     ("unfinished replacement", "unfinished replacement"): {WELL: [{}]},
     ("RPC key", "RPC key"): {WELL: [{}], LASTS: [NO_AGENT]},
+    ("shared address", "closed check port"): {WELL: [{}]},
     ("disk full", "disk full"): {WELL: [{}]},
     ("message waits", "message waits"): {WELL: [{}]},
 }

@@ -72,6 +72,7 @@ class TestStatus:
             "crashing": [],
             "full_disks": [],
             "stale_mounts": [],
+            "closed_check_port": None,
             "awaits_restart": [],
             "restart_drops_rpc_key": False,
             "paused_containers": [],

@@ -28,8 +28,10 @@ from rosterd.serf.rpc import serf_error, serf_errors
         (
             serf_rpc.AuthRequired("Authentication required"),
             SerfAuthRefused,
-            "an auth key is required; set serf.auth_key_file or serf.auth_key, or run this as root if "
-            "rosterd-node has set the agent up",
+            (
+                "an auth key is required; set serf.auth_key_file or serf.auth_key, or run this as root if "
+                "rosterd-node has set the agent up"
+            ),
         ),
         (serf_rpc.RecordsLost("too many"), SerfOutOfStep, "too many"),
     ],

@@ -40,6 +40,9 @@ def of_parts(status: schema.Facts) -> Iterator[Problem]:
         yield _problem(kinds.HAPROXY, f"unreachable: {proxy['error']}")
     if agent["reachable"] and proxy["reachable"] and not status["ready"]:
         yield _problem(kinds.NOT_READY, "the initial configuration has not been applied yet")
+    if endpoint := status.get("closed_check_port"):
+        text = f"no `bind` line listens at {endpoint}, where keepalived checks HAProxy"
+        yield _problem(kinds.CLOSED_CHECK_PORT, f"{text}: restore the line, or set the shared address up again")
     for container in status.get("paused_containers", ()):
         yield _problem(kinds.REPLACING, describe_pause(container))
     if error := status.get("message_error"):

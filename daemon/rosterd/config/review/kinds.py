@@ -39,6 +39,7 @@ class Kind(Enum):
     MISSING_ADDRESS = "missing-address", OBSTACLE
     PORT_TAKEN = "port-taken", OBSTACLE
     PORT_SHARED = "port-shared", WARNING
+    CLOSED_CHECK_PORT = "closed-check-port", WARNING, "../setups/shared-address.md"
     LOST_LOG = "lost-log", WARNING
     STALE_MOUNT = "stale-mount", WARNING
 
@@ -81,8 +82,10 @@ class Kind(Enum):
     EXPIRING_CERTIFICATE = "expiring-certificate", WARNING, "certificates.md"
 
     # Notes
+    MISSING_SECRET = "missing-secret", NOTE
     SLOW_RENDER = "slow-render", NOTE, "templates.md#text-that-depends-on-which-servers-there-are"
     UNWATCHED = "unwatched", NOTE, "../guide/alerts.md#watch-your-whole-configuration"
+    CONTRADICTED_SETTING = "contradicted-setting", NOTE
 
     def __init__(self, public_id: str, level: Level, page: str = "") -> None:
         self.id = public_id

@@ -28,7 +28,7 @@ _STREAM_PREFIXES = ("ipv4@", "ipv6@", "tcp@", "tcp4@", "tcp6@", "mptcp@", "mptcp
 _DATAGRAM_PREFIXES = ("udp@", "udp4@", "udp6@", "quic4@", "quic6@")
 _UNIX_PREFIXES = ("unix@", "uxst@", "uxdg@")
 
-_ELSEWHERE = frozenset({"interface", "namespace"})
+ELSEWHERE = frozenset({"interface", "namespace"})
 """Options of a bind line that name a network; a test bind happens in the daemon's own network."""
 
 _PEERS = ("peer", "server")
@@ -168,14 +168,14 @@ def _is_number(text: str) -> bool:
 def _take_addresses(
     needs: Needs, line: Line, addresses: str, options: list[str], prefix: str, transport: Transport
 ) -> None:
-    if _ELSEWHERE & set(options):
+    if ELSEWHERE & set(options):
         return
     for address in addresses.split(","):
-        if path := _socket_path(address):
+        if path := socket_path(address):
             needs.socket_files.append(NeededPath(line, prefix + path))
             needs.socket_owners += ((line, word, value) for word, value in pairwise(options) if word in _OWNERS)
             continue
-        bare, by_prefix = _without_prefix(address)
+        bare, by_prefix = without_prefix(address)
         needs.listeners.append(
             Listener(
                 line=line,
@@ -189,7 +189,7 @@ def _take_addresses(
         )
 
 
-def _socket_path(address: str) -> str:
+def socket_path(address: str) -> str:
     """Return the path of a unix socket; empty for any other address."""
     if address.startswith("/"):
         return address
@@ -197,7 +197,7 @@ def _socket_path(address: str) -> str:
     return path if f"{prefix}@" in _UNIX_PREFIXES else ""
 
 
-def _without_prefix(address: str) -> tuple[str, Transport | None]:
+def without_prefix(address: str) -> tuple[str, Transport | None]:
     """Return the address with no prefix but that of its IP version, and the transport that the prefix names."""
     address = address.removeprefix("stream+")
     bare = address.removeprefix("dgram+")

@@ -18,9 +18,9 @@ def loaded(tmp_path, text):
 def test_one_variable_turns_https_on(monkeypatch):
     assert not load(None).tls.is_on
     monkeypatch.setenv("ROSTERD_ACME__ENABLED", "true")
-    assert load(None).client_binds == ":80,:443"
+    assert (load(None).tls.is_on, load(None).tls.bind) == (True, ":443")
     monkeypatch.setenv("ROSTERD_TLS__BIND", ":8443")
-    assert load(None).client_binds == ":80,:8443"
+    assert (load(None).tls.is_on, load(None).tls.bind) == (True, ":8443")
 
 
 @pytest.mark.parametrize(
