@@ -8,7 +8,7 @@ from rosterd.members.table import Table
 from rosterd.model import ServerKey, member_of
 from rosterd.model.layered import changed_keys, with_changes
 from rosterd.policy.decision import Decision
-from rosterd.policy.hold import AWAY
+from rosterd.policy.hold import AWAY, Held
 from rosterd.policy.inputs import ServersByBackend
 
 
@@ -19,21 +19,20 @@ class GuardMemory:
         self.down_since: Mapping[ServerKey, float] = {}
         self.forgotten = frozenset[ServerKey]()
         self.written_off = frozenset(written_off)
-        self._answering: Mapping[ServerKey, bool] = {}
+        self._down: Mapping[ServerKey, None] = {}
         self._is_cut_off = False
 
-    def see_checks(self, answering: Mapping[ServerKey, bool], now: float) -> None:
+    def see_checks(self, down: Mapping[ServerKey, None], now: float) -> None:
         """Note since when each server is down. Unknown health is a break, as after a restart of HAProxy.
 
         So is a time in which this balancer was cut off: when that ends, the servers come up one after the other.
         """
         if self._is_cut_off:
-            answering = {}
-        changed = changed_keys(self._answering, answering)
-        began = {key: now for key in changed if answering.get(key) is False}
-        ended = [key for key in changed if key in self.down_since]
-        self.down_since = with_changes(self.down_since, began, ended)
-        self._answering = answering
+            down = {}
+        changed = changed_keys(self._down, down)
+        began = {key: now for key in changed if key in down}
+        self.down_since = with_changes(self.down_since, began, changed - began.keys())
+        self._down = down
 
     def forget(self, machine: str, served: ServersByBackend, table: Table) -> bool:
         """End the holds of a failed or unseen member, node or Docker host, and return whether it has any."""
@@ -44,7 +43,7 @@ class GuardMemory:
     def follow(self, before: Decision, decision: Decision, table: Table) -> None:
         """Take a decision that has replaced the one `before`."""
         self._is_cut_off = bool(decision.guard) and not decision.trusts_checks
-        if decision.guard and any(not hold.is_spare and _is_away(hold.name, table) for hold in decision.held):
+        if decision.guard and any(_needs_guard(hold, decision, table) for hold in decision.held):
             machines = self.written_off.union(self._given_up(before, decision))
             if machines:  # one that has a port left counts by that
                 machines -= {(hold.service, member_of(hold.name)) for hold in decision.held}
@@ -62,6 +61,11 @@ class GuardMemory:
             key = hold.service, hold.name
             if (key in self.down_since or key in self.forgotten) and not _has(decision, key) and key not in excluded:
                 yield hold.service, member_of(hold.name)
+
+
+def _needs_guard(hold: Held, decision: Decision, table: Table) -> bool:
+    has_manual_state = decision.lines[hold.service][hold.name].is_by_hand
+    return not (hold.is_spare or has_manual_state) and _is_away(hold.name, table)
 
 
 def _held_servers_of(machine: str, served: ServersByBackend, table: Table) -> Iterator[ServerKey]:

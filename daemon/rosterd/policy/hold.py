@@ -10,6 +10,7 @@ check count.
 An autoscaler that ends most machines looks the same, and their addresses get reused. So while the agent is healthy and
 an alive member serves, the guard lets a server go at `max_hold_s` once it has been down for `hold_s`. Its machine is
 written off: it still counts as failed, so that its removal does not end the guard for the servers that answer.
+Servers with a manual state count too, but once only those are left, the guard has nothing to protect, and ends.
 
 Without `stable_addresses` a passing check proves nothing, since another program may have got the address. Only a member
 that the agent has not listed yet is held then, for `hold_s`, and there is no guard.
@@ -163,9 +164,12 @@ def isolation(
         return ""
     if view.health_score >= limits.guard_health_score:
         return f"the local agent's health score is {view.health_score}"
-    away = _away(table, view, view.served if suspects is None else suspects)
+    lost = _lost_servers(table, view, view.served if suspects is None else suspects)
+    away = {service: view.count_for_guard(service, names) for service, names in lost.items()}
     if any(away.values()) and not view.agent_answers:
         return "the local agent does not answer"
+    if any(away.values()) and all((service, name) in view.overrides for service in lost for name in lost[service]):
+        return ""
     written_off = Counter(service for service, _ in view.written_off)
     for service in view.served if written_off else away:
         removed = written_off[service]
@@ -190,14 +194,13 @@ def can_trust_checks(table: Table, view: PolicyInput, limits: PolicySettings) ->
     return False
 
 
-def _away(table: Table, view: PolicyInput, suspects: Mapping[str, Iterable[str]]) -> Mapping[str, int]:
-    """Count the failed or unseen machines of each service that matter to the guard."""
-    entries, found = plain(table.entries), dict[str, int]()
+def _lost_servers(table: Table, view: PolicyInput, suspects: Mapping[str, Iterable[str]]) -> Mapping[str, list[str]]:
+    """Return the servers of each service whose members are failed or unseen."""
+    entries, found = plain(table.entries), dict[str, list[str]]()
     for service in filter(suspects.__contains__, view.served):
         served = plain(view.served[service])
         of_servers = ((name, entries.get(member_of(name))) for name in suspects[service] if name in served)
-        names = [name for name, entry in of_servers if entry is not None and entry.status in AWAY]
-        found[service] = view.count_for_guard(service, names)
+        found[service] = [name for name, entry in of_servers if entry is not None and entry.status in AWAY]
     return found
 
 

@@ -153,7 +153,7 @@ class PolicyInput:
     - `guard_overridden`: whether an operator has overridden the isolation guard.
     - `forgotten`: each (service, server) whose hold an operator has ended.
     - `written_off`: each (service, member) that has lost its servers under the guard, and still counts for it.
-    - `down_since`: since when a (service, server) has been down without a break.
+    - `down_since`: since when a (service, server) has been down without a break; see `counts_as_down`.
     - `history`: the members that served in each place before.
     - `answered`: each (service, server) that has ever passed its check; None if that is unknown.
 
@@ -235,6 +235,21 @@ def _weight(server: RunningServer, service: ServiceSettings) -> int:
 def answer_of(server: RunningServer) -> bool | None:
     """Return whether the server's health check passes; None for a new server, before the first result."""
     return None if server.is_untried or (server.up and not server.checked) else server.up
+
+
+def counts_as_down(server: RunningServer) -> bool:
+    """Return whether the isolation guard takes a server for dead: its check fails, or its tags keep it out.
+
+    Manual maintenance, the state that an agent or a tracked server has, and `disable-on-404` are no failed check.
+    """
+    if answer_of(server) is not False:
+        return False
+    if not server.has_weight:
+        return True
+    if server.state is AdminState.MAINT:
+        return False  # no check runs
+    is_asked_out = server.stopping or not (server.out_by_agent is server.out_by_tracked is AdminState.READY)
+    return bool(server.check_failure) or not is_asked_out
 
 
 def serving_static(running: Running, checked: Iterable[ServerKey]) -> StaticEndpoints:

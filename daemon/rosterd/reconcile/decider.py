@@ -238,13 +238,12 @@ class Decider:
             revision.beside(members.balancers, self.own_address).closing(self.in_maintenance).steered(self.steering)
         )
         self._note_history(now)
-        answering = haproxy.answering
-        self._guard.see_checks(answering, now)
+        self._guard.see_checks(haproxy.down, now)
         limits = self._rollout.last_good_or_candidate.settings.policy
         self._override_is_decided = self._guard_overridden
         return revision, PolicyInput(
             served=self.served,
-            answering=answering,
+            answering=haproxy.answering,
             health_score=agent.health_score,
             agent_answers=not agent.reachability.error,
             overrides=self.overrides,

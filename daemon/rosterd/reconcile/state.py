@@ -28,6 +28,7 @@ from rosterd.model.layered import between_common_ends, changed_keys, plain, with
 from rosterd.model.member import MissingNode
 from rosterd.model.members_only import MembersOnly
 from rosterd.policy import answer_of
+from rosterd.policy.inputs import counts_as_down
 from rosterd.proxy.runtime_api.master import Processes
 from rosterd.reconcile.manual_notes import ManualNotes
 
@@ -158,6 +159,11 @@ class HAProxyState:
         if self.running is not None:
             return self._servers.answers
         return {key: True for key, answers in self._servers.answers.items() if answers}
+
+    @property
+    def down(self) -> Mapping[ServerKey, None]:
+        """The servers that the isolation guard takes for dead; none while HAProxy is unreachable."""
+        return {} if self.running is None else self._servers.down
 
     def see(
         self,
@@ -308,6 +314,7 @@ class _SeenServers:
 
     def __init__(self) -> None:
         self.answers: Mapping[ServerKey, bool] = {}
+        self.down: Mapping[ServerKey, None] = {}
         self.out_of_traffic: Mapping[ServerKey, RunningServer] = {}
         """The servers that an operator or the file has taken out."""
         self._backends: Mapping[str, Mapping[str, RunningServer]] = {}
@@ -315,6 +322,7 @@ class _SeenServers:
     def take(self, backends: Mapping[str, Mapping[str, RunningServer]]) -> list[ServerKey]:
         """Take the observed servers, and return those whose check has begun to pass."""
         answers, out, gone, newly_answering = dict[ServerKey, bool](), dict(self.out_of_traffic), [], []
+        down, not_down = dict[ServerKey, None](), list[ServerKey]()
         for service in changed_keys(self._backends, backends):
             before, after = self._backends.get(service, {}), backends.get(service, {})
             for name in changed_keys(before, after):
@@ -327,10 +335,13 @@ class _SeenServers:
                     answers[key] = is_up
                     if is_up and not self.answers.get(key):
                         newly_answering.append(key)
-                if server is None:
-                    continue
-                if _is_override(server):
+                if server is not None and counts_as_down(server):
+                    down[key] = None
+                elif key in self.down:
+                    not_down.append(key)
+                if server is not None and _is_override(server):
                     out[key] = server
+        self.down = with_changes(self.down, down, not_down)
         self.answers = with_changes(self.answers, answers, gone)
         self.out_of_traffic, self._backends = out, backends
         return newly_answering

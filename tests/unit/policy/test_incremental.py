@@ -62,7 +62,7 @@ class Balancer:
         }
         self.answered |= {key for key, answers in answering.items() if answers}
         self.history = self.history.after(self.view.served, served, LIMITS.max_hold_s, self.now)
-        self.guard.see_checks(answering, self.now)
+        self.guard.see_checks({key: None for key, answers in answering.items() if not answers}, self.now)
         following = replace(
             self.view,
             served=served,

@@ -5,8 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 from ipaddress import IPv4Address
 
+import pytest
+
 from rosterd.model import AdminState, Running, RunningServer, Server
+from rosterd.model.running import CheckFailure
 from rosterd.policy import answers_in, inherited_lines
+from rosterd.policy.inputs import counts_as_down
 from tests.support.deciding import NODES
 
 
@@ -53,3 +57,25 @@ def test_health_is_known_of_servers_that_were_checked_or_are_down() -> None:
         ("nodes", "off"): False,
         ("other", "up"): True,
     }
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_down"),
+    [
+        ({"up": True}, False),
+        ({}, True),
+        ({"state": AdminState.MAINT}, False),
+        ({"state": AdminState.MAINT, "check_failure": CheckFailure.REFUSED}, False),
+        ({"state": AdminState.MAINT, "weight": 0}, True),
+        ({"state": AdminState.DRAIN, "check_failure": CheckFailure.REFUSED}, True),
+        ({"stopping": True}, False),
+        ({"stopping": True, "weight": 0}, True),
+        ({"out_by_agent": AdminState.DRAIN}, False),
+        ({"out_by_agent": AdminState.DRAIN, "check_failure": CheckFailure.REFUSED}, True),
+        ({"out_by_tracked": AdminState.MAINT}, False),
+    ],
+    ids=str,
+)
+def test_guard_takes_only_a_failed_check_or_a_tag_for_a_dead_server(fields, is_down):
+    server = RunningServer("web-1", 5, IPv4Address("10.0.0.1"), 80, 7, AdminState.READY, up=False, checked=True)
+    assert counts_as_down(replace(server, **fields)) is is_down

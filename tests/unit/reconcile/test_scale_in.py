@@ -164,6 +164,36 @@ async def test_machine_with_a_range_counts_once_and_is_forgotten_whole(fleet):
     assert not balancer.loop.reconciler.decider.overrides
 
 
+async def test_servers_that_are_disabled_for_long_stay_and_serve_again(fleet):
+    (balancer,) = fleet.balancers
+    fleet.cluster.failures.clear()
+    await fleet.pass_time(LONGEST)
+    for name in sorted(ENDED):
+        balancer.haproxy.execute(f"set server nodes/{name} state maint")
+        await fleet.pass_time(2 * HOLD)
+        assert name in balancer.served_names
+        balancer.haproxy.execute(f"set server nodes/{name} state ready")
+    await fleet.pass_time(2 * LONGEST)
+    assert serving(balancer) == SURVIVORS | ENDED
+
+
+async def test_server_that_its_tags_keep_out_goes(fleet):
+    fleet.cluster.failures.clear()
+    fleet.cluster.change("web-3", tags=(("state", "maint"),))
+    await gossip(fleet, LONGEST)
+    assert servers(fleet) == (SURVIVORS | ENDED) - {"web-3"}
+
+
+@pytest.mark.parametrize("disabled", [{"web-3"}, ENDED])
+async def test_guard_ends_when_only_servers_with_a_manual_state_are_left(fleet, disabled):
+    (balancer,) = fleet.balancers
+    for name in disabled:
+        balancer.haproxy.execute(f"set server nodes/{name} state maint")
+    await fleet.pass_time(LONGEST + SOON_S)
+    assert (balancer.served_names, guard(fleet)) == (SURVIVORS, "")
+    assert {name for _, name in balancer.loop.report().manual_notes} == disabled
+
+
 def test_damaged_file_is_reported(tmp_path):
     (tmp_path / FILE).write_text('{"version": 1, "written_off": [7]}')
     with capture_logs() as logs:
