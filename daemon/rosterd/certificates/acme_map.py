@@ -9,11 +9,11 @@ from pathlib import Path
 from rosterd.certificates.automatic import THUMBPRINT, Automatic, map_commands, map_entries
 from rosterd.certificates.changes import Copies, covers
 from rosterd.errors import ProxyGarbled
+from rosterd.proxy.config_text.host_map import entries_shown
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.system.files import Rights, read_regular, replace_file
 
 _IN_FILE = re.compile(rf"(?m)^{THUMBPRINT} ([A-Za-z0-9_-]+)$")
-_IN_MEMORY = re.compile(r"(?m)^(?:0x)?[0-9a-f]+ (\S+) (\S+)$")
 
 
 def write_map(path: Path, copies: Copies, offered: Automatic, rights: Rights) -> tuple[str, frozenset[str]]:
@@ -37,7 +37,7 @@ async def update_map(socket: HAProxySocket, path: Path, entries: Mapping[str, st
     reply = await socket.ask(f"show map {path}")
     if reply.startswith("Unknown map"):
         return False
-    commands = list(map_commands(str(path), dict(_IN_MEMORY.findall(reply)), entries))
+    commands = list(map_commands(str(path), entries_shown(reply) or {}, entries))
     for refusal in filter(str.strip, await socket.ask_batch(commands) if commands else ()):
         raise ProxyGarbled(f"HAProxy has not changed {path}: {refusal.strip()}")
     return True

@@ -29,6 +29,7 @@ from rosterd.policy.guard_memory import GuardMemory
 from rosterd.policy.rules import AddressRules
 from rosterd.proxy.installer import Applied, Installer
 from rosterd.proxy.own_check import OwnCheck, passes, passes_exactly
+from rosterd.proxy.running_map import read_routes
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.catalog import Catalog
 from rosterd.reconcile.claims_file import ClaimsFile
@@ -369,9 +370,7 @@ class Reconciler:
     async def _plan(self, goal: Goal, now: float) -> Planned:
         running, before = self.haproxy.running, self.planner.planned
         if running is not None and not self.planner.knows_config_of(running):
-            on_disk, good = self.config_updater.config_on_disk(), self.config_updater.last_good_config()
-            learn = partial(self.planner.learn_config, goal.outcome.desired, running, on_disk=on_disk, good=good)
-            await self._steps.run(learn, sum(map(len, running.backends.values())))
+            await self._learn_worker(goal.outcome, running)
         worker = WorkerState(
             running=running,
             refused=self.updater.refused_by(running.pid) if running else {},
@@ -392,6 +391,14 @@ class Reconciler:
         if planned.plan is not None and self.planner.is_drift(planned, goal.outcome.desired) and not has_cause:
             log_drift(planned.plan)
         return planned
+
+    async def _learn_worker(self, outcome: Outcome, running: Running) -> None:
+        """Find the configuration and the map of a worker that this process has not started."""
+        on_disk, good = self.config_updater.config_on_disk(), self.config_updater.last_good_config()
+        learn = partial(self.planner.learn_config, outcome.desired, running, on_disk=on_disk, good=good)
+        await self._steps.run(learn, sum(map(len, running.backends.values())))
+        path = outcome.revision.settings.proxy.hosts_file
+        self.planner.learn_map(await read_routes(self._deps.runtime, path, outcome.text))
 
     async def _weigh(self, goal: Goal, now: float) -> Goal:
         """Return the goal with effective weights. An edit with a fallback gets a preview, which leaves no trace."""

@@ -53,7 +53,8 @@ def entries_for(
 ) -> Iterator[Entry]:
     """Yield the entries that a configuration looks up; `services` have their effective values."""
     routes = [(route, each.name) for each in services for route in routes_of(each) if route != DEFAULT]
-    routes += ((route, owner or NO_ROUTE) for route, owner in fences.items())
+    served = {route for route, _ in routes}
+    routes += ((route, owner or NO_ROUTE) for route, owner in fences.items() if route not in served)
     if CHECK_HOST in config:
         hosts = ((each.name, each.check.host) for each in services)
         yield from ((f"{name}{CHECK_HOST}", host) for name, host in hosts if host and host != "localhost")

@@ -435,6 +435,10 @@ class Planner:
         if on_disk == desired.text:  # it lacks only what is set at run time, such as the weights of zones
             self._converged = None
 
+    def learn_map(self, entries: Mapping[str, str] | None) -> None:
+        """Take the entries that this worker shows, in place of those of its file."""
+        self._text = self._text.with_map(entries)
+
     def plan(self, goal: Goal, worker: WorkerState, now: float) -> Planned:
         outcome, on_trial = goal.outcome, goal.is_on_trial and not self._rollout.goes_back
         if not (on_trial and is_trial_by_reload(self._inputs(outcome, worker, now, on_trial=True))):

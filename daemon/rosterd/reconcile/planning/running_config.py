@@ -63,6 +63,15 @@ class RunningConfig:
             options=with_changes(self.options, known, options.keys() - known.keys()),
         )
 
+    def with_map(self, entries: Mapping[str, str] | None) -> RunningConfig:
+        """Return the configuration with the entries that the worker shows, if it does.
+
+        No file has them if an earlier daemon was killed between a command and the write, or has left a command out.
+        """
+        if entries is None or self.contents is None:
+            return self
+        return replace(self, contents=replace(self.contents, hosts=entries))
+
     def sharing_options_of(self, desired: Desired) -> RunningConfig:
         """Share the desired options and routes if they are equal, so that later diffs compare by identity."""
         found, wanted, known = self, desired.contents, self.contents

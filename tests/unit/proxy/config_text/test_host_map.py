@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from rosterd.model import HostChange
-from rosterd.proxy.config_text.host_map import host_changes, hosts_in, map_of, with_hosts
+from rosterd.proxy.config_text.host_map import entries_shown, host_changes, hosts_in, map_of, with_hosts
 from rosterd.services.route_map import change_in_words
 from rosterd.services.routes import Route
 from rosterd.settings import ServiceSettings
@@ -32,6 +32,23 @@ def test_text_that_does_not_use_the_map_is_unchanged() -> None:
     assert with_hosts("global\n", PATH, [service("b", "a")]) == "global\n"
     assert map_of("global\n#@ a b\n") is None
     assert hosts_in("global\n#@ a b\n") == {}
+
+
+def test_reserved_name_has_one_entry_whether_a_service_has_it_or_not() -> None:
+    fences = {Route("a", ""): None, Route("b", ""): None, Route("*.c", ""): None}
+    text = with_hosts(TEXT, PATH, [service("shop", "a", "*.c")], fences)
+    assert map_of(text) == "a shop\nc:* shop\nb rosterd:no-route\n"
+
+
+def test_first_entry_of_a_key_counts_as_in_haproxy() -> None:
+    """0.10.0 wrote a second one."""
+    assert hosts_in(with_hosts(TEXT, PATH, [service("shop", "a")]) + "#@ a rosterd:no-route\n") == {"a": "shop"}
+    assert entries_shown("0x55d0 a shop\n0x55e0 a rosterd:no-route\n\n") == {"a": "shop"}
+
+
+def test_refusal_to_show_a_map_is_no_empty_map() -> None:
+    assert entries_shown("Unknown map identifier. Please use #<id> or <file>.\n\n") is None
+    assert entries_shown("\n") == {}
 
 
 def test_removed_host_names_come_last_in_the_changes() -> None:
