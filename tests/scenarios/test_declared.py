@@ -170,3 +170,49 @@ def test_replica_with_fewer_names_gets_no_request_for_the_others(balancer):
         return serves
 
     balancer.until(replica_serves, "the replica to serve")
+
+
+def test_site_changes_its_whole_name_without_a_reload_and_a_new_daemon_mends_the_map(tmp_path):
+    with started(tmp_path, declared=[{"hosts": [SHOP, BLOG]}]) as balancer:
+        balancer.start()
+        shop = balancer.add_web(role="shop", hosts=SHOP)
+        wait_site(balancer, SHOP, shop)
+        balancer.wait_converged()
+        worker = balancer.running().pid
+        shop.agent.set_tags(hosts=f"{SHOP},{BLOG}")
+        wait_site(balancer, BLOG, shop)
+        shop.agent.set_tags(hosts=BLOG)
+        balancer.until(lambda: balancer.get(SHOP)[0] == 404, "the first name to be reserved again")
+        balancer.wait_converged()
+
+        balancer.daemon.end()
+        for name, service in ((SHOP, "shop"), (BLOG, "rosterd:no-route")):  # as 0.10.0 has left them
+            balancer.haproxy.ask(f"set map {balancer.haproxy.config}.hosts {name} {service}")
+        balancer.daemon.start()
+        wait_site(balancer, BLOG, shop)
+        assert (balancer.get(SHOP)[0], balancer.running().pid) == (404, worker)
+
+
+def test_staging_takes_the_role_of_production_only_after_forget(tmp_path):
+    with started(tmp_path, declared=[{"hosts": [SHOP], "match": {"env": "production"}}, {"hosts": ["*"]}]) as balancer:
+
+        def take_away(web):
+            mark = balancer.daemon.mark()
+            balancer.leave(web)
+            web.close()
+            balancer.daemon.wait_event("service.vacated", mark, service="shop")
+
+        balancer.start()
+        production = balancer.add_web(role="shop", hosts=SHOP, env="production")
+        wait_site(balancer, SHOP, production)
+        staging = balancer.add_web(role="shop", hosts=BLOG, env="staging")
+        balancer.daemon.wait_event("declaration.refused", members=[staging.name])
+        take_away(production)
+        assert "rosterd forget shop" in balancer.daemon.command("explain", staging.name).stdout
+        production = balancer.add_web(role="shop", hosts=SHOP, env="production")
+        wait_site(balancer, SHOP, production)
+        assert balancer.answering(host=BLOG).isdisjoint((production.address, staging.address))
+
+        take_away(production)
+        assert balancer.daemon.command("forget", "shop").returncode == 0
+        wait_site(balancer, BLOG, staging)

@@ -66,7 +66,7 @@ class _Settled:
         tags = TagCheck(has_blocks=bool(revision.settings.declared), rule_sets=revision.rulebook.sets)
         permits = permits_of(revision)
         if permits is not None and any(block.match for block in permits.blocks):
-            return cls(revision, permits, tags, Declarers(permits.refusal_of_member))
+            return cls(revision, permits, tags, Declarers(permits))
         return cls(revision, permits, tags, shared)
 
 

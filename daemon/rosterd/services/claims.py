@@ -10,7 +10,8 @@
   it when the last old member has gone.
 - A member that gets none of its routes is refused. If it has a server already, the service stays as it is meanwhile;
   the same holds for a server whose member is not known yet, as after a restart of the daemon.
-- A role moves to another block only with all its servers, and leaves all its routes behind.
+- A role moves to another block only with all its servers, and leaves all its routes behind. Only a member that passes
+  the `match` of the old block can move it.
 - A service without members keeps its routes for `REMEMBER_S`, so that its requests reach no other application.
 """
 
@@ -312,6 +313,8 @@ class _Turn:
         part_of = old.part_of if old else demand.share.part_of
         for offer in demand.offers:
             request = self._judged(offer, part_of, demand.share)
+            if isinstance(request, Request) and old is not None and demand.is_made_outside(old.block, offer):
+                request = self._kept_role(role, old)
             if isinstance(request, Refusal):
                 self.objections.append(Objection(role, offer, request))
                 continue
@@ -363,6 +366,14 @@ class _Turn:
             return Refusal(reason, f"run `{advice.rosterd('forget', owner)}`")
         role = claim.site_of or claim.part_of or owner
         return Refusal(f"{route} already leads to {owner}", f"choose another one, or join it with role={role}")
+
+    def _kept_role(self, role: str, claim: Claim) -> Refusal:
+        """Return the refusal of a member that has the name of this service, and fails the `match` of its block."""
+        required = " ".join(f"{tag}={value}" for tag, value in self._permits.blocks[claim.block].match.items())
+        reason = f"{role} is kept for {claim.routes[0]}, whose [[declared]] block requires {required}"
+        forget = f"run `{advice.rosterd('forget', role)}`"
+        when = "once that site has no members" if claim.vacant_since is None else "if that site will not return"
+        return Refusal(reason, f"choose another role, or {forget} {when}")
 
     def _claim_to_build_on(self, old: Claim | None, requests: _Requests, demand: Demand) -> Claim:
         """Choose the role's block: return its old claim, or an empty one under another block."""

@@ -5,7 +5,7 @@ A member counts while it is alive or still has a server, so that a route lasts a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -13,6 +13,7 @@ from rosterd.members.hosts import place_of
 from rosterd.members.table import EMPTY, Table, changed_names
 from rosterd.model import Entry, Member, Server, Status, members_of
 from rosterd.model.layered import changed_keys
+from rosterd.services.permits import Permits
 from rosterd.services.routes import Route
 from rosterd.services.table import Refusal
 from rosterd.values import as_clients_send
@@ -39,6 +40,8 @@ class Origin(NamedTuple):
     place: str
     names: str
     since: int
+    unmatched_blocks: frozenset[int]
+    """The numbers of the blocks whose `match` the member fails."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,14 +69,18 @@ class Demand:
     origins: frozenset[Origin] = frozenset()
     share: Share = WHOLE
 
+    def is_made_outside(self, block: int, offer: Offer) -> bool:
+        """True if each member that makes this offer fails the `match` of the block with this number."""
+        return all(block in each.unmatched_blocks for each in self.origins if each.offer == offer)
+
 
 NO_DEMAND = Demand()
 
 
 class Declarers:
-    def __init__(self, refusal_of: Callable[[Declaration, Mapping[str, str]], Refusal | None] | None = None) -> None:
-        """`refusal_of` says why a member with some tags may not make a declaration."""
-        self._refusal_of = refusal_of
+    def __init__(self, permits: Permits | None = None) -> None:
+        """Without `permits`, every block admits every member."""
+        self._permits = permits
         self.demands: Mapping[str, Demand] = {}
         """By role. It stays the same object until a demand changes."""
         self._offers: dict[str, dict[str, Origin]] = {}
@@ -142,16 +149,23 @@ class Declarers:
             del self._offers[role][name]
         if entry is not None and isinstance(entry.subject, Member):
             for offer in self._screened_offers(entry.subject):
-                self._offers.setdefault(offer.role, {})[name] = _origin(offer, entry.subject)
+                self._offers.setdefault(offer.role, {})[name] = self._origin(offer, entry.subject)
                 self._roles.setdefault(name, set()).add(offer.role)
         return before.union(self._roles.get(name, ()))
 
     def _screened_offers(self, member: Member) -> Iterator[Offer]:
         for offer in _offers_of(member):
             refusal = None
-            if self._refusal_of is not None and isinstance(offer, Declaration):
-                refusal = self._refusal_of(offer, member.tags)
+            if self._permits is not None and isinstance(offer, Declaration):
+                refusal = self._permits.refusal_of_member(offer, member.tags)
             yield Invalid(offer.role, refusal) if refusal else offer
+
+    def _origin(self, offer: Offer, member: Member) -> Origin:
+        tag = member.tags.get(SINCE, "")[:12]
+        since = int(tag) if tag.isdecimal() else 0
+        blocks = self._permits.blocks if self._permits else ()
+        unmatched = frozenset(number for number, block in enumerate(blocks) if not block.admits(member.tags))
+        return Origin(offer, place_of(member), names_in(member.tags), since, unmatched)
 
     def _demand_of(self, role: str) -> Demand:
         self._drop_departed(role)
@@ -171,11 +185,6 @@ class Declarers:
                 self._roles[name].remove(role)
         if offers:
             self._offers[role] = offers
-
-
-def _origin(offer: Offer, member: Member) -> Origin:
-    since = member.tags.get(SINCE, "")[:12]
-    return Origin(offer, place_of(member), names_in(member.tags), int(since) if since.isdecimal() else 0)
 
 
 def _offers_of(member: Member) -> Iterator[Offer]:

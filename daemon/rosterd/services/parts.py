@@ -104,7 +104,7 @@ class _Division:
         for name in parts:
             if name not in named:
                 named |= _kept_apart(name, self.claims[name], named, is_closed=name in self._closed)
-            if name not in named and self.claims[name].places <= present:
+            if name not in named and self._is_replaced(self.claims[name], sites):
                 del self.claims[name]  # its containers declare other routes now
         services = {role, *named, *(name for name in parts if name in self.claims)}
         if services == {role}:
@@ -112,6 +112,12 @@ class _Division:
             return
         for name in services:
             self._give_share(name, role, whole, named)
+
+    def _is_replaced(self, claim: StoredClaim, sites: Sequence[_Site]) -> bool:
+        """True if each place of a service has a member that declares a site, and that the service's block admits."""
+        block = self._permits.block_of(claim.routes[0])
+        origins = chain.from_iterable(site.origins for site in sites)
+        return claim.places <= {each.place for each in origins if block not in each.unmatched_blocks}
 
     def _named(
         self, role: str, parts: Sequence[str], sites: Sequence[_Site], present: Collection[str]
@@ -149,7 +155,9 @@ class _Division:
             self.claims[name] = _without(claim, elsewhere, other_hosts)
         demand, foreign = self.demands.get(name, NO_DEMAND), whole.offers - offers
         offers |= demand.offers - foreign
-        self.demands[name] = replace(demand, offers=offers, served=demand.served - foreign, share=share)
+        served = demand.served - foreign
+        origins = demand.origins | whole.origins
+        self.demands[name] = replace(demand, offers=offers, served=served, origins=origins, share=share)
 
 
 def _without(claim: StoredClaim, routes: Collection[Route], hosts: Collection[str]) -> StoredClaim:

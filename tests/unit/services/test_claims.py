@@ -25,7 +25,7 @@ class Site:
     def __init__(self, *blocks, services=(), claims=None):
         self.settings = Settings(declared=blocks, services=services)
         self.permits = Permits(self.settings.declared, self.settings.services, "not_found", {"admin"})
-        self.declarers, self.claims, self.served = Declarers(), claims or {}, {}
+        self.declarers, self.claims, self.served = Declarers(self.permits), claims or {}, {}
 
     def see(self, now=0.0, **members):
         """Take the tags of the members that are alive, by name."""
@@ -34,10 +34,13 @@ class Site:
         lines = {role: {} for role in self.claims}
         for name, tags in members.items():
             role = tags["role"]
-            if role in lines and (role, name) not in self.table.barred:
+            if role in lines and (role, name) not in self.table.barred and not self._turns_away(role, tags):
                 lines[role][name] = None
         self.served = lines
         return self.settle(table, now)
+
+    def _turns_away(self, role, tags):
+        return self.table.by_name[role].turns_away(tags)
 
     def settle(self, members, now=0.0):
         self.declarers.follow(members, self.served, self.claims)
@@ -184,6 +187,29 @@ def test_role_stays_in_its_block_while_it_has_members_there():
     assert (site.route("shop.apps.test"), site.table.barred) == (None, {("shop", "b")})
     assert site.see(b=shop()).route("shop.apps.test") == "shop"
     assert (site.route("a.internal.apps.test"), site.table.by_name["shop"].balance) == (None, "roundrobin")
+
+
+GUARDED = APPS | {"match": {"env": "production"}}
+PRODUCTION, STAGING = shop(env="production"), shop("staging.test", env="staging")
+
+
+def test_member_that_fails_the_match_of_a_site_takes_its_role_only_when_the_site_is_forgotten():
+    site = Site(GUARDED, ANY).see(p=PRODUCTION).see(p=PRODUCTION, s=STAGING).see(s=STAGING)
+    assert (site.route("shop.apps.test"), site.route("staging.test"), site.served) == ("shop", None, {"shop": {}})
+    assert all(each in site.refused["s"] for each in ("env=production", "rosterd forget shop"))
+    restarted = Site(ANY, GUARDED, claims=site.claims).see(s=STAGING).see(p=PRODUCTION, s=STAGING)
+    assert (restarted.route("shop.apps.test"), restarted.served) == ("shop", {"shop": {"p": None}})
+    assert site.see(REMEMBER_S, s=STAGING).route("staging.test") == "shop"
+
+
+def test_member_that_passes_the_match_moves_its_site_to_another_block():
+    site = Site(GUARDED, ANY).see(p=PRODUCTION).see(p=shop("new.test", env="production"))
+    assert (site.route("shop.apps.test"), site.route("new.test"), site.refused) == (None, "shop", {})
+
+
+def test_site_moves_into_a_block_with_a_match():
+    site = Site(GUARDED, ANY).see(s=STAGING).see(p=PRODUCTION)
+    assert (site.route("shop.apps.test"), site.route("staging.test"), site.refused) == ("shop", None, {})
 
 
 OFFICE = {"hosts": ["*.internal.apps.test"], "allow": ["10.0.0.0/8"]}

@@ -29,8 +29,9 @@ def app(hosts, service="shop/app", **tags):
 class Cluster:
     """The services stage of a balancer. Each container passes its check, unless it has the tag `deaf`."""
 
-    def __init__(self, claims=None):
-        self.claims, self.declarers, self.served, self.lists, self.closed = claims or {}, Declarers(), {}, {}, ()
+    def __init__(self, claims=None, permits=PERMITS):
+        self.claims, self.served, self.lists, self.closed = claims or {}, {}, {}, ()
+        self.permits, self.declarers = permits, Declarers(permits)
 
     def run(self, number, crashed=(), stopped=(), **containers):
         """Take the new list of one host."""
@@ -51,8 +52,8 @@ class Cluster:
 
     def _pass(self):
         self.declarers.follow(self.members, self.served, self.claims, parts_of(self.claims))
-        settlement = settle(*divide(self.claims, self.declarers.demands, PERMITS, self.closed), PERMITS, 0.0)
-        self.table = table = ServiceTable.of((), settlement.source(PERMITS, self.declarers))
+        settlement = settle(*divide(self.claims, self.declarers.demands, self.permits, self.closed), self.permits, 0.0)
+        self.table = table = ServiceTable.of((), settlement.source(self.permits, self.declarers))
         answering = {
             (service.name, member.name): "deaf" not in member.tags
             for service in table.services
@@ -221,3 +222,23 @@ def test_owner_that_never_served_yields_unless_it_is_protected(tags, reached):
 def test_owner_that_has_served_keeps_its_name_while_it_fails():
     cluster = Cluster().run(1, own=app("shop")).run(1, own=app("shop", deaf="yes"), other=app("shop", "shop/web"))
     assert cluster.reached("shop") == {"own"}
+
+
+GUARDED = Permits(
+    Settings(declared=[{"hosts": ["shop"], "match": {"env": "production"}}, {"hosts": ["*"]}]).declared, ()
+)
+
+
+def test_staging_on_its_own_host_is_served_while_production_with_the_same_role_is_away():
+    cluster = Cluster(permits=GUARDED).run(1, a=app("shop", env="production")).run(1).run(2, b=app("staging"))
+    assert cluster.owners == {"shop": "shop-app", "staging": "shop-app-on-web2"}
+    assert (cluster.reached("shop"), cluster.reached("staging")) == (set(), {"b"})
+    assert cluster.run(1, a=app("shop", env="production")).reached("shop") == {"a"}
+
+
+@pytest.mark.parametrize("hosts", ["staging", "other"])
+@pytest.mark.parametrize(("env", "is_kept"), [("staging", True), ("production", False)])
+def test_only_a_container_that_passes_the_match_ends_a_part_by_replacing_it(hosts, env, is_kept):
+    cluster = Cluster(permits=GUARDED).run(1, a=app("staging")).run(2, b=app("shop", env="production"))
+    assert cluster.owners["shop"] == "shop-app-on-web2"
+    assert ("shop" in cluster.run(2, c=app(hosts, env=env)).owners) is is_kept
