@@ -1,25 +1,31 @@
-"""Records what a release's balancer stores outside a Docker host: messages, manual states, snapshot and keyring.
+"""Records what a release's balancer stores outside a Docker host: messages, manual states, guard, snapshot, keyring.
 
     python -m tests.compat.freeze_balancer COMMIT
 
-adds them to frozen/COMMIT. It needs no engine. Never edit a record.
+adds them to frozen/COMMIT, with the files of a member that has an exact name. It needs root, and no engine.
+Never edit a record.
 """
 
 import json
+import os
 import sys
 import tempfile
 from base64 import b64encode
+from contextlib import ExitStack
 from pathlib import Path
+from unittest.mock import patch
 
+from rosterd_node.membership import NAME_LOST, SETTINGS
 from testbed.loopback import GOSSIP_PORT, RPC_PORT, free_address
 from testbed.polling import until
 from testbed.receivers import webhook
 from testbed.serf_agent import SerfAgent
+from testbed.web_server import WebServer
 from tests.compat.frozen_engine import FROZEN
 from tests.compat.releases import ShippedBalancer, install, output_of
 from tests.support.balancer_agent import balancer_agent, members_of
 from tests.support.clean_environment import clean_environment
-from tests.support.node_machine import KEY
+from tests.support.node_machine import KEY, node_machine
 
 ROTATED_KEY = b64encode(b"the key after a rotation".ljust(32)).decode()
 PREPARE_CONTAINER = "import json, sys; from rosterd_node import container; container.prepare(json.loads(sys.argv[1]))"
@@ -105,6 +111,87 @@ def record_manual_states(release, folder):
     }
 
 
+def record_states_of_ports(release, folder):
+    """web1 has two ports, and has returned in maintenance. web2 has left while only its second port was drained."""
+    file = folder / "manual-states.json"
+    with ShippedBalancer(folder, release) as balancer, ExitStack() as stack:
+
+        def start_apps():
+            first = WebServer.start(free_address(), 3001)
+            stack.callback(first.kill)
+            stack.callback(WebServer.start(first.address, 3002).kill)
+            return first
+
+        def join(apps, name):
+            web = balancer.add_web_agent(apps, name, {"port_count": "2"})
+            balancer.until(lambda: f"{name}:3002" in balancer.running_names(), f"the ports of {name}")
+            balancer.wait_joined(web)
+            return web
+
+        def leave(web):
+            balancer.leave(web)
+            balancer.wait_gone(f"{web.name}:3002")
+            web.agent.wait()
+
+        balancer.daemon.environ["ROSTERD_POLICY__STABLE_ADDRESSES"] = "true"
+        balancer.start()
+        balancer.wait_served(balancer.add_web(name="web0"))
+        web1, web2 = (join(start_apps(), name) for name in ("web1", "web2"))
+        balancer.wait_served(web1, web2)
+        balancer.succeed(release, "maint", "--local", "web1")
+        balancer.haproxy.ask("set server nodes/web2:3002 state drain")
+        balancer.until(lambda: "web2" in file.read_text(), "the note of one port")
+        leave(web1)
+        leave(web2)
+        join(web1.server, "web1")
+        balancer.until(lambda: sum(bool(row["returned_at"]) for row in rows_of(file)) == 2, "the return")
+        balancer.wait_converged()
+        assert balancer.daemon.end() == 0
+    return {"manual-states-of-ports.json": file.read_text()}
+
+
+def rows_of(file):
+    return json.loads(file.read_bytes())["servers"]
+
+
+def record_guard(release, folder):
+    """web1 is alive. web2 has died, and is written off. The guard holds web3, whose agent alone has died."""
+    overrides = folder / "overrides.toml"
+    holds = "[policy]\nstable_addresses = true\nhold_s = {0}\nmax_hold_s = {0}\n"
+    with ShippedBalancer(folder, release) as balancer:
+        balancer.daemon.environ["ROSTERD_OVERRIDES"] = str(overrides)
+        overrides.write_text(holds.format(3600))
+        balancer.start()
+        web1, web2, web3 = (balancer.add_web(name=name) for name in ("web1", "web2", "web3"))
+        balancer.wait_served(web1, web2, web3)
+        web2.crash()
+        web3.agent.kill()
+        for name in ("web2", "web3"):
+            balancer.daemon.wait_event("member.failed", within=120, member=name)
+        overrides.write_text(holds.format(1))
+        balancer.wait_gone("web2", 120)
+        balancer.wait_converged()
+        assert balancer.daemon.end() == 0
+    return {"guard.json": (folder / "guard.json").read_text()}
+
+
+def record_exact_name(release, folder):
+    """A machine has joined with `--exact-name`, and another one has taken the name while it was away."""
+    with (
+        patch.dict(os.environ, release.environ),
+        ShippedBalancer(folder, release, KEY) as balancer,
+        node_machine(folder / "first") as first,
+        node_machine(folder / "second") as second,
+    ):
+        balancer.start()
+        first.join(balancer, "--exact-name")
+        first.systemctl("stop")
+        second.join(balancer, "--exact-name")
+        first.systemctl("start")
+        until(first.path(NAME_LOST).exists, "the loss of the name", 60)
+        return {file.name: first.path(file).read_text() for file in (SETTINGS, NAME_LOST)}
+
+
 def container_environ(volume, secret):
     """Return the variables of a new container that stores its keyring in a volume."""
     run = Path(tempfile.mkdtemp(dir=volume))
@@ -130,11 +217,22 @@ def record_keyring(release, folder):
     return {name: (folder / name).read_text() for name in ("keyring", "keyring.secret-digest")}
 
 
+RECORDS = (
+    record_messages,
+    record_snapshots,
+    record_manual_states,
+    record_states_of_ports,
+    record_guard,
+    record_exact_name,
+    record_keyring,
+)
+
+
 def freeze(commit):
     with tempfile.TemporaryDirectory() as temporary, clean_environment():
         release = install(commit, Path(temporary))
         (FROZEN / commit).mkdir(exist_ok=True)
-        for record in (record_messages, record_snapshots, record_manual_states, record_keyring):
+        for record in RECORDS:
             for name, text in record(release, Path(tempfile.mkdtemp(dir=temporary))).items():
                 (FROZEN / commit / name).write_text(text, "utf-8")
 

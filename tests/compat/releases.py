@@ -20,10 +20,17 @@ from testbed.web_server import WebServer
 INTERFACES = Path(__file__).with_name("interfaces")
 FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = "0660f2d", "ed62265e", "3ddf5945", "d485f113", "d85450d5", "ffc7c621"
 SEVENTH, EIGHTH, NINTH, TENTH = "6f6d7b23", "355c8bc4", "93adad50", "123b0d65"
-LAST = TENTH
+V0_10 = "e635cf7e"
+IN_ORDER = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH, V0_10
+LAST = IN_ORDER[-1]
 COMMITS = sorted(file.stem for file in INTERFACES.glob("*.txt"))
 """To add a release, record its interface (interface.py), its exit codes (everyday.py), a project (freeze.py) and the
-files of a balancer (freeze_balancer.py)."""
+files of a balancer (freeze_balancer.py). Then add it to `IN_ORDER`."""
+
+
+def since(commit):
+    """Return this release and all later ones."""
+    return IN_ORDER[IN_ORDER.index(commit) :]
 
 
 def sparing(commits, also=None):

@@ -1,15 +1,23 @@
 """What the balancers of 0.8.0 and later have stored opens whole. freeze_balancer.py has recorded it."""
 
+import asyncio
 import json
 import shutil
+import time
 from pathlib import Path
 
 import pytest
 
+from rosterd.daemon.stored_notes import StoredNotes
 from rosterd.model import AdminState
 from rosterd.notify.receivers import Receiver
 from rosterd.notify.store import Store
+from rosterd.reconcile.guard_file import GuardFile
+from rosterd.reconcile.manual_notes import ManualNotes
 from rosterd_node import container, serf_snapshot
+from rosterd_node.agent_settings import read_settings
+from rosterd_node.membership import parse_settings
+from rosterd_node.serf_agent import keeps_name
 from testbed.balancer import Balancer
 from testbed.loopback import free_address
 from testbed.polling import until
@@ -17,16 +25,19 @@ from testbed.receivers import webhook
 from testbed.serf_agent import SerfAgent
 from tests.compat.freeze_balancer import PREPARE_CONTAINER, ROTATED_KEY, container_environ
 from tests.compat.frozen_engine import FROZEN, lost_in
-from tests.compat.releases import NINTH, TENTH
+from tests.compat.releases import NINTH, TENTH, V0_10, since
 from tests.support.balancer_agent import balancer_agent, members_of
 from tests.support.node_machine import KEY
 
 MEMBERS = {
     NINTH: {"lb-8bbd14": "127.77.0.4:7946", "web1": "127.77.0.5:7946"},
     TENTH: {"lb-89aef2": "127.77.47.4:7946", "web1": "127.77.47.5:7946"},
+    V0_10: {"lb-08f008": "127.77.106.4:7946", "web1": "127.77.106.5:7946"},
 }
 
-each_record = pytest.mark.parametrize("commit", [NINTH, TENTH])
+each_record = pytest.mark.parametrize("commit", since(NINTH))
+since_0_9 = pytest.mark.parametrize("commit", since(TENTH))
+since_0_10 = pytest.mark.parametrize("commit", since(V0_10))
 each_snapshot = pytest.mark.parametrize("name", ["serf.snapshot", "serf-alone.snapshot"])
 
 REWRITE_MESSAGES = """
@@ -34,6 +45,12 @@ import pathlib, sys
 from rosterd.notify.store import Store
 store = Store(*map(pathlib.Path, sys.argv[1:]))
 store.write(store.read())
+"""
+
+READ_GUARD = """
+import pathlib, sys
+from rosterd.reconcile.guard_file import GuardFile
+print(*sorted(GuardFile(pathlib.Path(sys.argv[1])).read()))
 """
 
 
@@ -97,9 +114,10 @@ def test_agent_finds_the_member_of_a_snapshot(tmp_path, name):
 # --- What 0.9.0 has added ---------------------------------------------------------------------------------------------
 
 
+@since_0_9
 @pytest.mark.stored_data
-def test_members_return_with_their_manual_states(tmp_path):
-    file, before = tmp_path / "manual-states.json", json.loads(recorded(TENTH, "manual-states.json"))
+def test_members_return_with_their_manual_states(tmp_path, commit):
+    file, before = tmp_path / "manual-states.json", json.loads(recorded(commit, "manual-states.json"))
     for row in before["servers"]:
         row["address"] = free_address()
     file.write_text(compact := json.dumps(before))
@@ -112,22 +130,68 @@ def test_members_return_with_their_manual_states(tmp_path):
         assert balancer.running_server("web1").state is AdminState.DRAIN
         assert balancer.running_server("web2").state is AdminState.MAINT
         balancer.until(lambda: file.read_text() != compact, "the daemon to write the file")
+        for row in before["servers"]:
+            if row.get("awaits_return"):
+                row.update(awaits_return=False, returned_at=pytest.approx(time.time(), abs=600))
         assert lost_in(json.loads(file.read_bytes()), before) == []
 
 
+@since_0_9
 @pytest.mark.stored_data
-def test_only_the_own_servers_of_a_stored_configuration_serve_at_a_start(tmp_path):
-    file = Path(shutil.copy(FROZEN / TENTH / "haproxy.cfg", tmp_path))
+def test_only_the_own_servers_of_a_stored_configuration_serve_at_a_start(tmp_path, commit):
+    file = Path(shutil.copy(FROZEN / commit / "haproxy.cfg", tmp_path))
     container.disable_stored_servers(tmp_path)
     servers = [line.split() for line in file.read_text().splitlines() if line.startswith("    server ")]
     assert {words[1]: words[-1] for words in servers[-2:]} == {"sorry": "backup", "web0": "disabled"}
 
 
+@since_0_9
 @pytest.mark.stored_data
-def test_rotated_key_outlives_an_upgrade_and_a_rollback(tmp_path, installed):
+def test_rotated_key_outlives_an_upgrade_and_a_rollback(tmp_path, commit, release):
     for name in ("keyring", "keyring.secret-digest"):
-        shutil.copy(FROZEN / TENTH / name, tmp_path)
+        shutil.copy(FROZEN / commit / name, tmp_path)
     of_agent = Path(container.prepare(container_environ(tmp_path, KEY))["SERF_KEYRING_FILE"])
     assert json.loads(of_agent.read_bytes()) == [ROTATED_KEY]
-    installed(TENTH).python("-c", PREPARE_CONTAINER, json.dumps(container_environ(tmp_path, KEY)))
+    release.python("-c", PREPARE_CONTAINER, json.dumps(container_environ(tmp_path, KEY)))
     assert json.loads((tmp_path / "keyring").read_bytes()) == [ROTATED_KEY]
+
+
+# --- What 0.10.0 has added --------------------------------------------------------------------------------------------
+
+
+@since_0_10
+@pytest.mark.stored_data
+def test_written_off_machines_outlive_an_upgrade_and_a_rollback(tmp_path, commit, release):
+    file = Path(shutil.copy(FROZEN / commit / "guard.json", tmp_path))
+    written_off = GuardFile(tmp_path).read()
+    assert written_off == {("nodes", "web2")}
+    file.unlink()
+    asyncio.run(GuardFile(tmp_path).keep(written_off))
+    assert lost_in(json.loads(file.read_bytes()), json.loads(recorded(commit, "guard.json"))) == []
+    assert release.python("-c", READ_GUARD, tmp_path) == "('nodes', 'web2')\n"
+
+
+@since_0_10
+@pytest.mark.stored_data
+def test_manual_states_of_ports_and_the_time_of_a_return_open_whole(tmp_path, commit):
+    file = Path(shutil.copy(FROZEN / commit / "manual-states-of-ports.json", tmp_path / "manual-states.json"))
+    before, notes = json.loads(file.read_bytes()), ManualNotes()
+    stored = StoredNotes(tmp_path, notes)
+    assert {name: (note.state, note.is_of_machine) for (_, name), note in notes.all.items()} == {
+        "web1:3001": (AdminState.MAINT, True),
+        "web1:3002": (AdminState.MAINT, True),
+        "web2:3002": (AdminState.DRAIN, False),
+    }
+    file.unlink()
+    stored._write(notes.all)
+    assert lost_in(json.loads(file.read_bytes()), before) == []
+
+
+@since_0_10
+@pytest.mark.stored_data
+def test_machine_keeps_its_exact_name_unless_it_has_lost_it(tmp_path, commit):
+    variables = parse_settings(recorded(commit, "agent.env"))
+    settings = read_settings(variables | {"NODE_RUN": str(tmp_path)})
+    assert keeps_name(settings)
+    shutil.copy(FROZEN / commit / "name-lost", tmp_path)
+    assert not keeps_name(settings)

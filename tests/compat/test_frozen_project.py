@@ -27,7 +27,7 @@ from rosterd_ctl.state.history_format import parse_history, text_of
 from rosterd_ctl.state.survey import survey
 from rosterd_node.hosts.config import read_stored
 from tests.compat.frozen_engine import CHECKOUT, FROZEN, Record, content_of, frozen_engine, lost_in
-from tests.compat.releases import EIGHTH, NINTH, PRESENT, SEVENTH, SIXTH, TENTH, sparing
+from tests.compat.releases import EIGHTH, NINTH, PRESENT, SEVENTH, SIXTH, TENTH
 from tests.support.plans import CheckedPlan
 
 pytestmark = pytest.mark.stored_data
@@ -209,7 +209,7 @@ def test_printed_history_keeps_its_fields(tmp_path, record, engines):
         ("leave --on {web1} --on {web2}", 2),
     ],
 )
-@pytest.mark.parametrize("record", sparing([SIXTH, SEVENTH, EIGHTH, NINTH, TENTH]), indirect=True)
+@pytest.mark.parametrize("record", [SIXTH, SEVENTH, EIGHTH, NINTH, TENTH], indirect=True)
 def test_exit_codes_stay(tmp_path, installed, record, engines, arguments, exit_code):
     """tests/e2e/test_upgrade.py has the commands that change something."""
     for release in (installed(record.name), PRESENT):

@@ -6,16 +6,12 @@ import pytest
 
 from tests.compat.releases import (
     COMMITS,
-    EIGHTH,
     FIFTH,
     FOURTH,
-    NINTH,
     PRESENT,
     SECOND,
-    SEVENTH,
-    SIXTH,
-    TENTH,
     ShippedBalancer,
+    since,
     sparing,
 )
 from tests.support.deploying import Run, Site, visitors
@@ -55,7 +51,7 @@ def test_balancer_of_a_release_drains_a_new_node(tmp_path, release):
     check_states(tmp_path, release, [PRESENT])
 
 
-@pytest.mark.parametrize("commit", sparing([SECOND, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH]))
+@pytest.mark.parametrize("commit", sparing([SECOND, *since(FIFTH)]))
 def test_balancers_of_two_releases_respond_to_each_other(tmp_path_factory, installed, commit):
     """The first release has no queries between balancers."""
     earlier = installed(commit)

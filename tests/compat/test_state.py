@@ -7,9 +7,9 @@ import pytest
 
 from rosterd_node.declaration import with_protected_mark
 from testbed.authority import authority
-from tests.compat.releases import EIGHTH, FIFTH, FOURTH, NINTH, PRESENT, SEVENTH, SIXTH, TENTH, ShippedBalancer, sparing
+from tests.compat.releases import FOURTH, PRESENT, ShippedBalancer, since, sparing
 
-WITH_STATE = sparing([FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH], also=FOURTH)
+WITH_STATE = sparing(since(FOURTH), also=FOURTH)
 
 OVERRIDES = '[[declared]]\nhosts = ["*.apps.test"]\nresponse_headers = { X-From = "overrides" }\n'
 

@@ -20,7 +20,7 @@ from testbed.containers.hosts import attempt, run
 from testbed.containers.lab import needs_lab
 from testbed.polling import until
 from tests.compat.frozen_engine import FROZEN, Record, content_of
-from tests.compat.releases import EIGHTH, NINTH, SEVENTH, TENTH, sparing
+from tests.compat.releases import EIGHTH, NINTH, SEVENTH, TENTH
 
 pytestmark = [needs_lab, pytest.mark.usefixtures("images"), pytest.mark.stored_data]
 
@@ -214,7 +214,7 @@ os._exit(0)
 """
 
 
-@pytest.mark.parametrize("wiki", sparing(STARTS, also=NINTH), indirect=True)
+@pytest.mark.parametrize("wiki", [NINTH, TENTH], indirect=True)
 def test_wal_in_a_container_gets_into_a_snapshot_and_not_onto_a_restored_file(wiki: Wiki, tmp_path: Path) -> None:
     file, app = tmp_path / "app.db", f"{wiki.name}-app"
     file.touch()
