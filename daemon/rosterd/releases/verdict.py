@@ -78,6 +78,7 @@ class Verdict:
     def why_worse(self) -> str:
         if self.notes.worse:
             return self.notes.worse.reason
+        # Unlike the rules for one route, this also counts the failures of a write that the old version never got.
         fails_more = self.new.errors >= SEVERAL and log_odds(self.new, self.old, MOSTLY_GOOD) >= log(ODDS)
         return str(self) if fails_more else ""
 

@@ -266,7 +266,10 @@ class Deploys:
         return {"deploys": rows}
 
     def _watches_in(self, fields: Any) -> dict[str, DeployWatch]:  # noqa: ANN401  any JSON value
-        """A lease begins anew, since its holder could not reach this daemon."""
+        """Restore the stored watches, which begin again since their evidence is not stored.
+
+        A lease begins anew too, since its holder could not reach this daemon.
+        """
         watches = {}
         for row in fields["deploys"]:
             switch = deploy_query.switch_of(row["switch"])
