@@ -15,6 +15,7 @@
 import json
 import re
 import sys
+import tomllib
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
@@ -25,7 +26,6 @@ from prometheus_client import Metric
 from rosterd import compat
 from rosterd.admin.metrics import REFUSING_RULES, MetricsCollector
 from rosterd.api.overview import overview_of
-from rosterd.paths import ENV_PREFIX
 from rosterd.services.blocks import OF_BLOCK
 from rosterd.services.keys import SINGULAR, TAG_LIST, marked, tag_keys, template_keys
 from rosterd.settings import ServiceSettings, Settings, needs_restart
@@ -41,6 +41,7 @@ from tools.reference import checks, commands, exit_codes, findings, labels, log_
 TREE: Final = Path(__file__).resolve().parents[1]
 DOCS: Final = TREE / "docs"
 REFERENCE: Final = DOCS / "reference"
+SHIPPED_SETTINGS: Final = TREE / "haproxy" / "rosterd.toml"
 HELP: Final = TREE / "daemon" / "rosterd" / "admin" / "page" / "help.html"
 
 Schema = dict[str, Any]
@@ -57,6 +58,12 @@ _KINDS: Final = {
 }
 """The names of the types and formats of JSON Schema in the documents."""
 
+_USUAL_DURATIONS: Final = {
+    "seconds, from 0.001 to 86,400": "seconds",
+    "seconds, from 0 to 86,400": "seconds, or 0",
+}
+"""The opening states these bounds once."""
+
 OPENING: Final = """\
 # Settings
 
@@ -66,9 +73,10 @@ This page lists every key of the daemon's settings file, `/etc/rosterd/rosterd.t
 save the file. If the edit has a mistake, rosterd keeps its last good settings, and `rosterd status` names the mistake.
 To try an edit first, make it in a copy, and run `rosterd --settings COPY check`.
 
-- The column "default" has the value that applies if no file sets the key. rosterd comes with *shipped settings*, which
-  set [some keys](../../haproxy/rosterd.toml) to other values.
-- A key that ends in `_s` is a duration in seconds; fractions are fine. One that ends in `_per_s` is a number a second.
+- The column "default" has the value that applies if no file sets the key. A new installation and the image have the
+  [shipped settings](../../haproxy/rosterd.toml). Where these set another value, the column has that value too.
+- A key that ends in `_s` is a duration in seconds, from 0.001 to 86,400 unless its row says otherwise. A key that ends
+  in `_per_s` is a number a second.
 - A key marked "restart" keeps its old value until the daemon is restarted, and the log event
   `settings.restart_needed` names it. All other keys apply at once.
 - Unknown keys are refused. [Keys of earlier releases](../project/upgrade-notes.md#renamed) still work, with a warning.
@@ -82,7 +90,9 @@ Each source overrides those before it:
 1. The file that `--settings` or `ROSTERD_SETTINGS` names, or else `/etc/rosterd/rosterd.toml`.
 2. The files that `ROSTERD_OVERRIDES` names, separated by colons, if they exist. A list such as `[[services]]` replaces
    the whole earlier list. If these files are not valid at the start, the daemon uses its last good copy of them.
-3. Environment variables, which are read only at the start. Write a list with commas or as JSON, as in
+3. Environment variables, which are read only at the start. A key's variable is `ROSTERD_SECTION__KEY`, with two
+   underscores: `proxy.http_bind` is `ROSTERD_PROXY__HTTP_BIND`. For services, rule sets and blocks, see their sections.
+   Write a list with commas or as JSON, as in
    `ROSTERD_SERF__SEEDS=10.0.0.1,web.example.org:7946`. A variable that names no section is refused.
 
 In the balancer's image, the first file has the shipped settings. Mount a folder with your own files, and name your
@@ -137,23 +147,24 @@ def settings_page() -> str:
     """Return the content of `docs/reference/settings.md`."""
     schema = Settings.model_json_schema()
     classes: Mapping[str, Schema] = schema["$defs"]
+    shipped = tomllib.loads(SHIPPED_SETTINGS.read_text(encoding="utf-8"))
     parts = [OPENING]
     for section, shape in schema["properties"].items():
         if section not in {"rules", "services", "declared"}:
-            parts.append(_section(section, classes[_class_of(shape)]))
+            parts.append(_section(section, classes[_class_of(shape)], shipped.get(section, {})))
     parts.append(_services(classes))
     return "\n".join(parts)
 
 
-def _section(section: str, shape: Schema) -> str:
+def _section(section: str, shape: Schema, shipped: Mapping[str, object]) -> str:
     lines = [f"## `[{section}]`", "", shape["description"], ""]
-    lines += ["| key | value | default | an edit needs | meaning | variable |", "|---|---|---|---|---|---|"]
+    lines += ["| key | value | default | an edit needs | meaning |", "|---|---|---|---|---|"]
     for key, field in shape["properties"].items():
         edit = "restart" if needs_restart(f"{section}.{key}") else ""
-        variable = f"{ENV_PREFIX}{section}__{key}".upper()
-        lines.append(
-            f"| `{key}` | {_value(key, field)} | {_default(field)} | {edit} | {_meaning(field)} | `{variable}` |"
-        )
+        default = _default(field)
+        if key in shipped and shipped[key] != field["default"]:
+            default += f"; shipped: `{_literal(shipped[key])}`"
+        lines.append(f"| `{key}` | {_value(key, field)} | {default} | {edit} | {_meaning(field)} |")
     return "\n".join([*lines, ""])
 
 
@@ -239,7 +250,8 @@ def _value(key: str, field: Schema) -> str:
         return f"list of whole numbers{_bounds(given['items'])}"
     kind = _KINDS[given.get("format", given["type"])]
     is_duration = key.endswith("_s") and not key.endswith("_per_s")
-    return f"{'seconds' if is_duration else kind}{_bounds(given)}"
+    described = f"{'seconds' if is_duration else kind}{_bounds(given)}"
+    return _USUAL_DURATIONS.get(described, described)
 
 
 def _bounds(given: Schema) -> str:

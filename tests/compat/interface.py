@@ -57,11 +57,16 @@ def spans(cell):
 
 
 def settings(tree):
-    for section, cells in rows(reference(tree, "settings.md")):
+    """Up to 0.10.0, the page has a column of variables. Later ones state the rule for their names."""
+    page = reference(tree, "settings.md")
+    has_rule = "`ROSTERD_SECTION__KEY`" in page.read_text(encoding="utf-8")
+    for section, cells in rows(page):
         key = f"{section}.{spans(cells[0])[0]}"
         yield f"setting {key}"
         yield from (f"setting {key} {word}" for word in spans(cells[1]) if word.startswith('"'))
         yield from (f"variable {name}" for name in spans(cells[-1]) if name.startswith("ROSTERD_"))
+        if has_rule and not section.startswith(("services", "declared")):
+            yield f"variable {importlib.import_module('rosterd.settings.load').variable_of(key)}"
 
 
 def commands_below(path, command):

@@ -291,7 +291,7 @@ class ProxySettings(Section):
         ge=0,
         le=60,
         description="When an HTTP service has lost its last server, requests wait this long for one before anyone gets "
-        "503; the shipped settings have 5. `services.wait_for_server_s` replaces it. Needs an HAProxy with Lua",
+        "503. `services.wait_for_server_s` replaces it. Needs an HAProxy with Lua",
     )
     retry_on: Literal["safe", "all", "none"] = Field(
         "safe",
@@ -314,7 +314,7 @@ class ProxySettings(Section):
     )
     forwarded_host: bool = Field(
         False,
-        description="Send the request's host in X-Forwarded-Host, as the shipped settings do. A client's own value is "
+        description="Send the request's host in X-Forwarded-Host. A client's own value is "
         "replaced, and that of a trusted proxy is kept",
     )
     accept_proxy_protocol: bool = Field(
@@ -371,8 +371,8 @@ class ProxySettings(Section):
     )
     deploy_fallback: bool = Field(
         False,
-        description="During a deploy, the old version answers the reads that the new one fails. The shipped settings "
-        "turn this on. It takes two more listeners on abstract sockets",
+        description="During a deploy, the old version serves the reads that the new one fails. "
+        "It takes two more listeners on abstract sockets",
     )
     check_after_401: Literal["request", "connect"] = Field(
         "request",
@@ -483,7 +483,7 @@ class ReloadSettings(Section):
     watch_files: bool = Field(
         default=False,
         description="Reload HAProxy, at most once a minute, when a file changes that its configuration reads: a list, "
-        "a map, an error page, a CA file or a Lua script. The shipped settings turn this on",
+        "a map, an error page, a CA file or a Lua script",
     )
     file_debounce_s: Seconds = Field(
         2.0, description="Write changes made at run time to the configuration file once nothing has changed for so long"
