@@ -14,7 +14,9 @@ OPENING: Final = """\
 
 <!-- Made by `python -m tools.generated_docs` from the source and tools/reference/log_events.toml. -->
 
-`rosterctl events` shows a balancer's recent events, and `rosterctl logs rosterd-balancer` its log.
+`rosterd events` or `rosterctl events` shows a balancer's recent events.
+
+On a Docker host, `rosterctl logs rosterd-balancer` shows the balancer's log.
 [The registrar](#the-registrar) and [the host agent](#the-host-agent) have logs of their own:
 `rosterctl logs rosterd-registrar` and `rosterctl logs rosterd-agent`.
 
