@@ -888,7 +888,12 @@ def list_keys(*, settings: Path | None, timeout: float, as_json: bool) -> int:
 
 @keys.command(short_help="Replace the gossip key on all members.")
 @_settings
-@click.option("--keyring", type=_PATH, metavar="FILE", help=f"The local agent's `keyring_file` [default: {KEYRING}]")
+@click.option(
+    "--keyring",
+    type=_PATH,
+    metavar="FILE",
+    help=f"The local agent's `keyring_file` [default: $SERF_STORED_KEYRING_FILE, or else {KEYRING}]",
+)
 @_node_timeout
 @click.option(
     "--without", metavar="NODE", multiple=True, help="Continue without this failed node, which must rejoin; repeatable"
