@@ -92,3 +92,29 @@ def test_new_member_after_a_crash_of_the_last_one_serves_in_both_services(balanc
     wait_both(balancer, newcomer)
     balancer.wait_gone(last.name)
     assert balancer.daemon.events("reload.failed", mark) == []
+
+
+def test_range_in_the_tracked_service_is_named_as_the_cause(balancer: Balancer) -> None:
+    """A member that the tracked service lacks altogether is barred for another reason."""
+    web = balancer.add_web(name="web1", tier="one")
+    wait_both(balancer, web)
+    port = web.server.port
+    web.agent.set_tags(**{"port.nodes": str(port), "port_count.nodes": "2", "port.again": str(port)})
+
+    def barred(server: str) -> str:
+        rows = balancer.daemon.status()["barred"]
+        return next((row["reason"] for row in rows if row["server"] == server), "")
+
+    balancer.until(lambda: f"web1:{port}-{port + 1}" in barred("web1"), "the range in the status")
+    for subject in ("web1", "again"):
+        explained = balancer.daemon.command("explain", subject).stdout
+        assert "range" in explained
+        assert "make the node serve" not in explained
+
+    web.agent.set_tags(**{"port_count.again": "2"})  # as the remedy says
+    wait_both(balancer, web)
+
+    balancer.write_settings({"services": [{"name": "nodes", "match": {"tier": "one"}}, AGAIN]})
+    balancer.daemon.wait_event("config.candidate_loaded")
+    balancer.add_web(name="web2")
+    assert "range" not in balancer.until(lambda: barred("web2"), "the other member to be barred")

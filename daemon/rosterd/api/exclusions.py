@@ -7,6 +7,7 @@ from itertools import islice
 from rosterd.api import schema
 from rosterd.api.announced_address import with_cause
 from rosterd.api.overview import ALL, STRAY, UNMATCHED, Overview
+from rosterd.api.tracked_ranges import with_range_as_cause
 from rosterd.model import Member
 from rosterd.policy import Category, Decision
 from rosterd.report import Report
@@ -24,7 +25,8 @@ def displaced_answer(decision: Decision, report: Report) -> list[schema.Displace
 
 
 def barred_answer(decision: Decision, report: Report) -> list[schema.Barred]:
-    found = (with_cause(report, each) for each in decision.excluded[Category.BARRED])
+    barred = (with_cause(report, each) for each in decision.excluded[Category.BARRED])
+    found = (with_range_as_cause(report, decision, each) for each in barred)
     return [{"service": each.service, "server": each.name, "reason": each.reason} for each in found]
 
 

@@ -22,6 +22,7 @@ from rosterd.api.manual_notes import notes_answer
 from rosterd.api.problems.gossip_words import RESTORE_TAGS, restore_gossip
 from rosterd.api.problems.manual_notes import how_to_end, joint_notes, note_text
 from rosterd.api.silent_nodes import silent_answer, still_serves
+from rosterd.api.tracked_ranges import with_range_as_cause
 from rosterd.api.wording import LIMIT_CONNECTIONS
 from rosterd.errors import SettingsError
 from rosterd.hold_reasons import REASONS
@@ -260,7 +261,7 @@ def _why_no_server(report: Report, decision: Decision, service: ServiceSettings,
     key = service.name, name
     # The last rule removed the server: an earlier one may have let it keep its line.
     if found := next((each for each in reversed(decision.exclusions) if (each.service, each.name) == key), None):
-        found = with_cause(report, found)
+        found = with_range_as_cause(report, decision, with_cause(report, found))
         kind, left_s = found.kind, max(0.0, found.until - report.now)
         text = found.reason if math.isinf(left_s) else f"{found.reason}, for another {left_s:.0f} s"
         return _fails(kind.stage, text, remedy=kind.remedy, setting=kind.setting, service=service.name)
