@@ -17,7 +17,7 @@ from rosterd.admin.http.responses import JSON_HEADERS, Sender
 from rosterd.api.overview import Overview
 from rosterd.api.status import STATES
 from rosterd.escaping import MAX_NAME_BYTES, escaped
-from rosterd.model import Server, member_of
+from rosterd.model import Server
 from rosterd.serf.endpoints import text_of
 from rosterd.system.event_loop import in_slices
 
@@ -55,8 +55,7 @@ def _groups(overview: Overview, service: str | None) -> Iterator[dict[str, objec
 
 def _labels(service: str, server: Server, state: str) -> dict[str, str]:
     """Return a server's labels. It has only the tags that `services.tags` names: any other may be a secret."""
-    node = server.node_tag or member_of(server.name)
-    labels = {"service": service, "server": server.name, "node": node, "state": state}
+    labels = {"service": service, "server": server.name, "node": server.machine, "state": state}
     for tag, value in sorted(server.tags.items()):
         if value:
             labels[f"tag_{_NOT_IN_LABEL.sub('_', tag)}"] = value

@@ -36,7 +36,7 @@ _OUTLINE = re.compile(rf'\{{% (?:extends "{SHIPPED}"|block \w+|endblock) %\}}')
 _SERVICE_BY_NAME = re.compile(r"""\bservices(?:\[["'][^"']*["']\]|\.\w+)""")
 _ROUTES = re.compile(r"\b(?:hosts_file|routes|default_service|hosts|paths)\b")
 _BINDS = re.compile(r"(?<!tls\.)\bbind\b")
-_NODES = re.compile(r"\bnode\b")
+_NODES = re.compile(r"\b(?:node|node_tag|machine)\b")
 
 
 @dataclass(frozen=True, slots=True)

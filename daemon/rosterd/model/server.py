@@ -70,6 +70,11 @@ class Server:
         return self.node_tag or self.name
 
     @property
+    def machine(self) -> str:
+        """The same as `node`, but never with a port: for a host name, as in `verifyhost`."""
+        return self.node_tag or member_of(self.name)
+
+    @property
     def line(self) -> str:
         """The start of its `server` line, with all that rosterd manages. A template adds the other options."""
         host = f"[{self.address}]" if self.address.version == 6 else self.address

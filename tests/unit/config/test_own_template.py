@@ -48,6 +48,14 @@ def test_line_has_all_that_rosterd_manages(service):
     ]
 
 
+@pytest.mark.parametrize(("name", "node_tag"), [("web1", ""), ("web1:3001", ""), ("web1-a1:3001", "web1")])
+def test_machine_has_no_port_and_outlasts_a_restart(name, node_tag):
+    revision = revision_of(BACKEND.replace("cookie {{ server.node }}", "verifyhost {{ server.machine }}.example.org"))
+    text = desired_of(revision, (Backend("web", (replace(SAMPLES[0], name=name, node_tag=node_tag),)),)).text
+    assert " verifyhost web1.example.org\n" in text
+    assert nodes_in(text).get(name, "") == node_tag
+
+
 def test_wrong_name_gets_the_names_that_exist():
     with pytest.raises(TemplateError, match=r"t\.j2:2: .*'web'.* api, db$"):
         revision_of(BACKEND, API, DB)
