@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from rosterd.certificates.acme.schedule import Schedule
@@ -120,6 +120,8 @@ class Report:
     full_disks: tuple[str, ...] = ()
     """The balancer's folders that are on a full disk."""
     pending_restart: PendingRestart = field(default_factory=PendingRestart)
+    server_options: Mapping[ServerKey, Sequence[str]] = field(default_factory=dict)
+    """The options in the desired line of each member's server."""
     checked_by_keepalived: Endpoint | None = None
     stale_mounts: tuple[StaleMount, ...] = ()
     paused_containers: tuple[str, ...] = ()

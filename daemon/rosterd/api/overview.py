@@ -15,6 +15,7 @@ from functools import lru_cache
 from itertools import count
 from typing import Any, Final, TypeAlias
 
+from rosterd.api.same_cookies import CookieIndex, SharedCookies
 from rosterd.api.schema import RuleDifference
 from rosterd.api.wording import shown_state
 from rosterd.members.table import ROLE as BALANCER_ROLE
@@ -123,6 +124,7 @@ class Overview:
     degraded: Mapping[str, Errors] = field(default_factory=dict)
     """The services with too many 5xx responses. The control loop neither knows them nor acts on them."""
     rule_differences: Sequence[RuleDifference] = ()
+    shared_cookies: SharedCookies = field(default_factory=dict)
 
     @property
     def backends(self) -> tuple[Backend, ...]:
@@ -166,6 +168,7 @@ class Follower:
         self._members = _members_by(self._versions, ())
         self._services: tuple[ServiceSettings, ...] = ()
         self._servers: dict[str, NameIndex] = {}
+        self._cookies = CookieIndex()
 
     def follow(self, report: Report) -> Iterator[None]:
         """Update `overview`, yielding between steps."""
@@ -184,12 +187,14 @@ class Follower:
             servers[service] = index.names, index.version
         for service in self._servers.keys() - servers.keys():
             del self._servers[service]
+        yield from self._cookies.follow(report.server_options)
         self.overview = Overview(
             report=report,
             members=entries[0],
             members_version=entries[1],
             servers={service: names for service, (names, _) in servers.items()},
             servers_version=tuple(version for _, version in servers.values()),
+            shared_cookies=self._cookies.shared,
         )
 
 

@@ -831,6 +831,17 @@ class Zone(TypedDict):
     """The other zones, in the order in which they get that part; those of one list share it by weight."""
 
 
+class SameCookie(TypedDict):
+    """Members of which only one gets the clients with their cookie."""
+
+    service: str
+    """Name of the service."""
+    members: list[str]
+    """Serf names of at most 20 of the members."""
+    members_total: int
+    """Number of the members."""
+
+
 class Routing(TypedDict):
     """Which clients reach a service, and which members serve it."""
 
@@ -1183,6 +1194,8 @@ class Facts(TypedDict):
     """Digests of the desired state, of what the file says, and of what HAProxy runs."""
     blueprint: Blueprint
     """The settings and the template."""
+    same_cookies: list[SameCookie]
+    """Alive members whose servers have one `cookie` in a backend; at most 20 groups."""
     closed_check_port: str | None
     """The address and port at which keepalived checks HAProxy, if no `bind` line listens there."""
     awaits_restart: list[str]

@@ -26,6 +26,7 @@ from rosterd.api.exclusions import (
 from rosterd.api.manual_notes import notes_answer, still_out_answer
 from rosterd.api.other_backends import other_backends_answer
 from rosterd.api.overview import ALL, EVERYTHING, SUSPECT, UNTAGGED, Cut, Overview, Selection, cut
+from rosterd.api.same_cookies import same_cookies_answer
 from rosterd.api.schema import Ejected, Proxy, Zone
 from rosterd.api.silent_nodes import machine_of, silent_answer, silent_members
 from rosterd.api.urls import urls_of
@@ -562,6 +563,7 @@ def status_frame(
         "awaits_restart": list(report.pending_restart.keys),
         "restart_drops_rpc_key": report.pending_restart.drops_rpc_key,
         "closed_check_port": _closed_check_port(report),
+        "same_cookies": same_cookies_answer(overview.shared_cookies, report.table),
         "paused_containers": list(report.paused_containers),
         "deploys": [_deploy(each) for each in report.deploys],
         "rule_differences": list(overview.rule_differences),

@@ -69,6 +69,7 @@ class Control:
         agent, haproxy, decider, config_updater = loop.agent, loop.haproxy, loop.decider, loop.config_updater
         revision = loop.rollout.last_good_or_candidate
         settings = revision.settings
+        contents = decider.outcome.desired.contents if decider.outcome else None
         return Report(
             version=__version__,
             pid=os.getpid(),
@@ -122,6 +123,7 @@ class Control:
             set_aside=decider.steering.aside,
             claims=loop.catalog.claims if settings.declared else None,
             unused_tags=loop.catalog.unused_tags,
+            server_options=contents.options if contents else {},
             listeners=revision.listeners,
             checked_by_keepalived=self.keepalived.checked,
             settings_digest=settings_digest(settings),

@@ -281,6 +281,7 @@ _OF_MEMBERS: Final[Mapping[str, _Rule]] = {
     kinds.GUARD.word: _guard,
     kinds.GUARD_OVERRIDDEN.word: _guard,
     kinds.RULES_DIFFER.word: _always("the balancers that respond have the same rules", is_well=False),
+    kinds.SAME_COOKIE.word: _always("no two alive members have the same cookie in {subject} any more"),
     kinds.UNFINISHED.word: _unfinished,
     kinds.STILL_OUT.word: _always("{subject} is away again, or has no manual state", is_well=False),
     kinds.AGENT.word: _always("the Serf agent responds again"),

@@ -177,6 +177,7 @@ ENDS = {
     ("unfinished replacement", "unfinished replacement"): {WELL: [{}]},
     ("RPC key", "RPC key"): {WELL: [{}], LASTS: [NO_AGENT]},
     ("shared address", "closed check port"): {WELL: [{}]},
+    ("same cookie", "same cookie"): {WELL: [{}], LASTS: [NO_AGENT]},
     ("disk full", "disk full"): {WELL: [{}]},
     ("message waits", "message waits"): {WELL: [{}]},
 }

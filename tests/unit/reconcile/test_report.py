@@ -73,6 +73,7 @@ class TestStatus:
             "full_disks": [],
             "stale_mounts": [],
             "closed_check_port": None,
+            "same_cookies": [],
             "awaits_restart": [],
             "restart_drops_rpc_key": False,
             "paused_containers": [],

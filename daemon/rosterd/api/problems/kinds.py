@@ -197,6 +197,7 @@ NONE_CHECKED = replace(NOT_SERVING, severity=_WARNING, health=())
 UNFINISHED = Kind("unfinished deploy", _WARNING, "a-deploy-is-unfinished", _EVENTS)
 CERTIFICATE = replace(NO_CERTIFICATE, health=())
 ACME = Kind("ACME", _WARNING, "an-automatic-certificate-is-missing", advice.rosterd("acme", "retry"))
+SAME_COOKIE = Kind("same cookie", _WARNING, "two-machines-have-one-cookie", advice.MEMBERS)
 RPC_KEY = Kind("RPC key", _WARNING, "an-edit-waits-for-a-restart")
 MESSAGE_WAITS = Kind("message waits", _WARNING, "a-message-waits", advice.rosterd("notify", "--test"))
 

@@ -101,6 +101,14 @@ def of_displaced(status: schema.Facts) -> Iterator[Problem]:
     yield from _excluded(kinds.DISPLACED, rows)
 
 
+def of_cookies(status: schema.Facts) -> Iterator[Problem]:
+    for row in status.get("same_cookies", ()):
+        members = first_few(row["members"], MAX_ALIKE, row["members_total"])
+        text = f"{members} have the same cookie in {row['service']}, so all their sessions go to one of them"
+        remedy = "on a cloned machine, run `rosterd-node leave`, and join again under another name"
+        yield Problem(kinds.SAME_COOKIE, row["service"], f"{text}: {remedy}", names=tuple(row["members"]))
+
+
 def of_tags(status: schema.Facts) -> Iterator[Problem]:
     for error in status.get("declaration_errors", ()):
         first = error["members"][0]

@@ -24,6 +24,7 @@ _DETECTORS: Final = (
     services.of_other_backends,
     *(services.of_services, services.of_logins, services.of_responses, services.of_releases),
     *(servers.of_servers, servers.of_displaced, servers.of_tags, servers.of_exclusions, servers.of_members),
+    servers.of_cookies,
     hosts.of_missing_nodes,
     of_manual_notes,
 )
