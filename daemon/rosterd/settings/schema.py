@@ -206,6 +206,7 @@ def effective_check(service: ServiceSettings, server_timeout_s: float) -> CheckS
     """Return the service's check with a value for each key that is derived."""
     check = service.check
     names = sorted(service.hosts, key=lambda name: "*" in name)
+    # A wildcard is the last choice, with `www` for its `*`.
     # A configured path that passes without a Host header might not pass with one that is made up.
     host = check.host or (names[0].lower().replace("*", "www") if names else None if check.path else "localhost")
     is_grpc = service.protocol == "h2" and not check.path and "method" not in check.model_fields_set
