@@ -12,6 +12,7 @@ import pytest
 
 from demo.__main__ import app as compose_app
 from rosterd import compat
+from rosterd.api.problems.kinds import KINDS
 from rosterd.cli import app as rosterd_app
 from rosterd.config.template_types import ServiceView
 from rosterd.model import Server
@@ -95,6 +96,12 @@ def test_template_variables_are_complete() -> None:
     assert set(spans(of_service["check"])) == set(CheckSettings.model_fields)
     of_server = {name for row in page.rows("server") for name in spans(row["server"])}
     assert of_server == {field.name for field in dataclasses.fields(Server)} | {"endpoint", "line", "node"}
+
+
+def test_troubleshooting_names_each_kind_of_problem() -> None:
+    """The alert `RosterdProblem` gives only the kind, for which the reader then searches the page."""
+    named = {code.partition(":")[0] for code in docs("guide/troubleshooting.md").code}
+    assert not {kind.word for kind in KINDS} - named
 
 
 def test_each_module_that_the_readme_of_the_daemon_names_exists() -> None:
