@@ -1,4 +1,7 @@
-"""`python -m rosterd.config.precompile`: does for the shipped fragments what `compileall` does for modules."""
+"""`python -m rosterd.config.precompile`: does for the shipped fragments what `compileall` does for modules.
+
+That shortens each start and check. The balancer's image runs it; in another installation, root can, after each upgrade.
+"""
 
 from __future__ import annotations
 
