@@ -21,6 +21,8 @@ from rosterd.releases.switch import Switch, identity_of
 from rosterd_node.outgoing import find_outgoing
 from testbed.balancer import Balancer
 from testbed.haproxy_process import HAProxyProcess
+from testbed.loopback import free_port
+from testbed.polling import until
 from tests.support import deploying
 from tests.support.old_container import PATH, OldContainer
 
@@ -124,6 +126,35 @@ def test_sockets_in_a_shared_folder_work_again_after_an_undo(tmp_path):
         assert " 200 " in old.haproxy.ask("GET / HTTP/1.0\n", front)
         assert not find_outgoing(tmp_path)
         assert not list(tmp_path.rglob("*.kept"))
+
+
+def test_stick_table_is_carried_over_only_with_peers(tmp_path):
+    old = OldContainer(tmp_path)
+    table = "stick-table type ip size 10 expire 1h store gpc0"
+    peers = ("global", "localpeer lb", "peers own", f"peer lb {old.haproxy.address}:{free_port(old.haproxy.address)}")
+    lines = (*peers, "backend plain", table, "backend shared", f"{table} peers own")
+    new = HAProxyProcess(tmp_path, prefix=("sh", "-c", f'exec "$@" -x {tmp_path}/handover.sock', "sh"))
+    new.config.write_text(new.text("new", *lines))
+
+    def has_entry(haproxy, name):
+        return "gpc0=7" in haproxy.ask(f"show table {name}")
+
+    with old.running(*lines):
+        for name in ("plain", "shared"):
+            old.haproxy.ask(f"set table {name} key 192.0.2.1 data.gpc0 7")
+            assert has_entry(old.haproxy, name)
+        # HAProxy 2.6 sends nothing in its first seconds, while it still waits for entries itself.
+        until(lambda: "resync_timeout=<PAST>" in old.haproxy.ask("show peers"), "the end of the old HAProxy's resync")
+        old.step("pause")
+        old.step("offer")
+        try:
+            new.start()
+            assert not has_entry(new, "shared"), "the old HAProxy sends its entries only when it retires"
+            old.step("retire")
+            until(lambda: has_entry(new, "shared"), "the entry of the table with peers")
+            assert not has_entry(new, "plain")
+        finally:
+            new.stop()
 
 
 @pytest.mark.parametrize(
