@@ -228,6 +228,19 @@ def add_balancers(reader, first, second, client):
         assert sum(each["is_self"] for each in json.loads(first.rosterd("balancers --json"))["balancers"]) == 1
 
 
+def restore_a_backup(reader, balancer):
+    """Only the volume has a manual state, so its return shows the restore."""
+    with reader.section("back-up-and-restore") as (back_up, restore):
+        balancer.run("docker compose exec balancer rosterd drain --local --wait 60 web2")
+        is_stored = f"docker exec {BALANCER} grep -q 'web2 .* weight 0' /var/lib/rosterd/haproxy.cfg"
+        until(lambda: balancer.attempt(is_stored).returncode == 0, "the stored state", every_s=0.3)
+        balancer.run(back_up)
+        assert (balancer.path / "rosterd.tar.gz").stat().st_mode & 0o077 == 0
+        balancer.run("docker compose down --volumes")
+        balancer.run(restore)
+        balancer.until_states(web1="UP", web2="DRAIN")
+
+
 def check_in_ci(reader, balancer, runner):
     with reader.section("a-check-in-ci") as (check,):
         checkout = Balancer(runner, "checkout")
@@ -256,6 +269,7 @@ def test_page_runs_as_printed_and_loses_no_request(lab):
             first.run(rotate)
             assert first.key not in (first.path / ".env").read_text()
         add_balancers(reader, first, second, lab.stranger)
+        restore_a_backup(reader, second)
         check_in_ci(reader, first, second.host)
         with reader.step("blocked gossip"):
             first.run(f"nft '{BLOCK_GOSSIP}'")
