@@ -14,6 +14,11 @@ HEADING = "# Servers of the template itself, which belong to no member.\n"
 MARK = "#s "
 """Followed by the section, the name and the address of a server, without their quotes."""
 
+DISABLED = ("weight", "0", "disabled")
+"""The words that are added to a line."""
+UNCONFIRMED = "unconfirmed"
+"""The config hash of a file with such a line."""
+
 _SECTIONS = ("backend", "listen", "peers", "ring")
 """The sections that can have `server` lines."""
 _CONFIG_HASH = re.compile(r"""^(\s*description\s+["']?rosterd:)[^\s"']+""", re.MULTILINE)
@@ -39,11 +44,11 @@ def with_servers_disabled(config: str, ports: range | None = None) -> str:
             case ["server", name, address, *options] if keyword in ("backend", "listen"):
                 is_own = f"{section} {name} {address}" in own
                 if not is_own and _may_be_reused(address, ports) and not is_disabled(options):
-                    lines[number] = f"{content} weight 0 disabled"
+                    lines[number] = " ".join((content, *DISABLED))
             case [first, *rest] if first in _SECTIONS:
                 keyword, section = first, rest[0] if rest else ""
     disabled = "\n".join(lines)
-    return config if disabled == config else _CONFIG_HASH.sub(r"\1unconfirmed", disabled)
+    return config if disabled == config else _CONFIG_HASH.sub(rf"\1{UNCONFIRMED}", disabled)
 
 
 def _declared_in(config: str) -> frozenset[str]:

@@ -20,7 +20,7 @@ class Edit:
     moves: bool = False
     """The server gets another name or endpoint, so that nothing is known of it."""
     ends_health: bool = False
-    """No check of the new line could undo what the old one has found."""
+    """No check of the new line could undo what the old one has found, or it was found at another address."""
     tracks_dead: bool = False
     service: dict = field(default_factory=dict)
     """The keys of a member's service that change too."""
@@ -60,11 +60,14 @@ FIXED = {
     "address to name": Edit(f"one {{value}}:8001 check {ADVISED}", "{first}", "second.test", moves=True),
     "address to unknown name": Edit(f"one {{value}}:8001 check {ADVISED}", "{first}", "nowhere.test", moves=True),
     "name to address": Edit("one {value}:8001 check", "first.test", "{second}", moves=True),
-    "name resolves elsewhere": Edit(f"one moving.test:8001 check {ADVISED}"),
+    "name resolves elsewhere": Edit(f"one moving.test:8001 check {ADVISED}", ends_health=True),
     "fallback address": Edit("one nowhere.test:8001 check init-addr last,{value}", "{first}", "{second}"),
     "unchanged port": Edit("one {first}:{value} check", "8001", "8001"),
     "TLS removed": Edit("one {first}:8001 verify none {value}", "ssl", "no-ssl"),
 }
+
+NAMES = {name: Edit(f"one {name}.test:8001 check {ADVISED}") for name in ("moving", "both", "gone")}
+"""No edits: each name has {first} at the start. Then it has {second}, {second} before {first}, or no address."""
 
 LOOP = {
     **_options(""),

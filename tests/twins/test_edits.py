@@ -16,11 +16,11 @@ from rosterd.proxy.config_text.state_file import NO_HEALTH
 from rosterd_node import handover
 from testbed.balancer import PROGRAM, Balancer
 from testbed.haproxy_process import HAProxyProcess
-from testbed.polling import until
+from testbed.polling import throughout, until
 from testbed.serf_agent import SerfAgent
 from tests.support.name_server import NameServer
 from tests.twins.edited import DOWN, HEAD, MEMBER, UP, Machines, cases_of, compared, destination, rows_of, template
-from tests.twins.edits import FIXED, LONG_LINE, LOOP, REJECTED_IN_A_LOOP
+from tests.twins.edits import FIXED, LONG_LINE, LOOP, NAMES, REJECTED_IN_A_LOOP
 
 SCRIPT = Path(handover.__file__).with_name("haproxy.sh")
 
@@ -31,9 +31,9 @@ class Scene:
     def __init__(self, folder, stack, cases, *, setenv=False):
         self.folder, self.stack, self.cases, self.setenv = folder, stack, cases, setenv
         self.machines = stack.enter_context(Machines().running())
-        self.dns = stack.enter_context(NameServer(folder))
+        self.dns = stack.enter_context(NameServer(folder, options="timeout:30"))
         first, second = self.machines.addresses.values()
-        self.dns.addresses = {"first.test": first, "second.test": second, "moving.test": first}
+        self.dns.addresses = {"first.test": first, "second.test": second} | {f"{name}.test": first for name in NAMES}
         self.balancer = stack.enter_context(Balancer(folder))
         self.member = SerfAgent(first, folder / MEMBER, MEMBER, {"role": "web"}, (self.balancer.agent.gossip,))
         stack.callback(self.member.close)
@@ -74,8 +74,27 @@ class Scene:
         self.balancer.until(lambda: self._overrides() == members, "the manual states")
         self.balancer.wait_converged()
         self.machines.answer_checks.clear()
-        self.dns.addresses["moving.test"] = self.machines.addresses["second"]
+        first, second = self.machines.addresses.values()
+        self.dns.addresses |= {"moving.test": second, "both.test": f"{second} {first}", "gone.test": ""}
         return rows_of(self.balancer.haproxy)
+
+    def reload(self):
+        assert self.balancer.daemon.command("reload").returncode == 0
+
+    def replace(self):
+        """Start another HAProxy and daemon, as the replacement of a container does."""
+        balancer, old, offer = self.balancer, self.balancer.haproxy, self.folder / "handover.sock"
+        assert balancer.daemon.end() == 0
+        self.stack.callback(offer.unlink, missing_ok=True)
+        subprocess.run([*self.prefix("before"), sys.executable, "-I", handover.__file__, "offer"], check=True)
+
+        self.use_programs("after")
+        old.master_socket.unlink()
+        balancer.haproxy.start()
+        until(lambda: not offer.exists(), "the new worker to take the sockets")
+        old.stop()
+        balancer.daemon.start()
+        balancer.wait_ready()
 
     def _overrides(self):
         services = self.balancer.daemon.status()["services"]
@@ -175,19 +194,49 @@ def test_replacement_with_other_variables_gives_what_a_fresh_start_gives(tmp_pat
     loop = {name: edit for name, edit in LOOP.items() if not edit.service}
     scene = Scene(tmp_path, stack, cases_of(FIXED, loop, by_variable=True))
     old_rows = scene.start()
-    balancer, old = scene.balancer, scene.balancer.haproxy
-    assert balancer.daemon.end() == 0
-    stack.callback((tmp_path / "handover.sock").unlink, missing_ok=True)
-    subprocess.run([*scene.prefix("before"), sys.executable, "-I", handover.__file__, "offer"], check=True)
-
-    scene.use_programs("after")
-    old.master_socket.unlink()
-    balancer.haproxy.start()
-    until(lambda: not (tmp_path / "handover.sock").exists(), "the new worker to take the sockets")
-    old.stop()
-    balancer.daemon.start()
-    balancer.wait_ready()
+    scene.replace()
     scene.assert_as_fresh(old_rows)
+
+
+@pytest.mark.parametrize(
+    ("renew", "is_slow"),
+    [
+        pytest.param(Scene.reload, False, id="reload"),
+        pytest.param(Scene.reload, True, id="reload with a slow lookup"),
+        pytest.param(Scene.replace, False, id="replacement", marks=pytest.mark.release),
+        pytest.param(Scene.replace, True, id="replacement with a slow lookup"),
+    ],
+)
+def test_name_keeps_its_address_only_while_that_is_listed_and_of_use(tmp_path, stack, renew, is_slow):
+    scene = Scene(tmp_path, stack, cases_of(NAMES, {"none": LOOP["none"]}, by_variable=False))
+    balancer, (first, second) = scene.balancer, scene.machines.addresses.values()
+    moved = {case.backend for case in scene.cases if case.name == "moving" or str(case) == "line, both, down"}
+
+    def servers_at(address):
+        rows = rows_of(balancer.haproxy)
+        return {case.backend for case in scene.cases if rows[case.backend]["addr"] == address}
+
+    def follow_ups():
+        return sum("a late answer" in each["reasons"][0] for each in balancer.daemon.events("proxy.reloaded"))
+
+    scene.start()
+    scene.dns.is_slow = is_slow
+    renew(scene)
+    if is_slow:
+        assert len(servers_at(first)) == len(scene.cases)
+        scene.dns.is_slow = False
+        balancer.until(follow_ups, "one more reload")
+    assert servers_at(second) == moved
+    assert len(servers_at(first)) == len(scene.cases) - len(moved)
+    for case in scene.cases:
+        is_out = case.manual_state or str(case) in ("line, gone, down", "loop, none, down")
+        wanted = 503 if is_out else str((second if case.backend in moved else first, 8001))
+        assert destination(balancer.haproxy, case) == wanted, str(case)
+
+    scene.dns.is_slow = is_slow
+    scene.reload()
+    scene.dns.is_slow = False
+    throughout(lambda: follow_ups() == is_slow, 1.5, "no reload for an answer that changes nothing")
 
 
 def test_edit_of_a_loop_that_cannot_apply_is_rejected(tmp_path):

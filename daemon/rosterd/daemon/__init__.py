@@ -105,7 +105,7 @@ async def _run(settings_file: Path | None, first: FirstSettings, process: _Proce
         sources = _data_sources(settings.serf, control, process.history, metrics, readers)
         admin = await stack.enter_async_context(admin_interface(settings.admin))
         await lock_state_dir(settings.proxy.state_dir, stack, stop)
-        deps.installer.file.recover()  # no other daemon runs, so files left beside it do not belong to one
+        deps.installer.recover()  # no other daemon runs, so files left beside it do not belong to one
         stack.enter_context(watcher.watching(edits.note))
         edits.look_again()  # the first pass reports a broken template, even if the last good one is used
         _keep_pauses_short(process.selector, metrics, stack)

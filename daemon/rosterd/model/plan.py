@@ -21,6 +21,8 @@ class ReasonKind(Enum):
     COMMAND_REJECTED = "command_rejected"
     FILE = "file"
     REQUESTED = "requested"
+    ADDRESS = "address"
+    SLOWSTART = "slowstart"
 
 
 @dataclass(frozen=True, slots=True)

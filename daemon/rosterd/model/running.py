@@ -106,6 +106,8 @@ class RunningServer:
     rising: bool = False
     unresolved: bool = False
     """Its host name has no address. HAProxy shows that as maintenance."""
+    is_ramping: bool = False
+    """HAProxy's `slowstart` gives it only a part of its weight and of its `maxconn`."""
     checked_by_daemon: bool = False
     """It is `checked` by the daemon's first check alone. The daemon sets this; HAProxy has no result yet."""
     has_own_check: bool = field(default=True, compare=False)

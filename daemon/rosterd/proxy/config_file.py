@@ -167,6 +167,13 @@ class ConfigFile:
         if hosts is not None and _read(self._hosts) != hosts:
             self._replace(self._hosts, hosts)
 
+    def read_server_state(self) -> str:
+        """Return the content of the server state file; nothing if it cannot be read."""
+        try:
+            return _read(self.server_state) or ""
+        except ConfigFileError:
+            return ""
+
     def write_server_state(self, content: str) -> None:
         self._write_for_reload(self.server_state, content)
 

@@ -30,7 +30,9 @@ from rosterd.model import ServerKey
 from rosterd.proxy.config_check import check
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.server_definitions import server_definitions
-from rosterd.proxy.kept_state import LastState, StaticLines, kept_counters, kept_health
+from rosterd.proxy.config_text.state_file import late_names_in
+from rosterd.proxy.kept_state import LastState, ReloadContext, kept_counters, kept_health
+from rosterd.proxy.name_lookups import NameLookups
 from rosterd.proxy.referenced_files.references import Reference
 from rosterd.proxy.referenced_files.store import Store
 from rosterd.proxy.referenced_files.tracker import FileTracker
@@ -119,6 +121,9 @@ class Installer:
         self.referenced = referenced or FileTracker(Store(file.path, file.state_dir), _no_references)
         self.members: Container[ServerKey] = ()
         """An input: the members' servers in the next reload. The manual states of all others are kept by it."""
+        self.lookups = NameLookups()
+        self._warm: Container[ServerKey] | None = None
+        """Set during a follow-up reload."""
         self._checker = checker
         self.master = master
         self._clock = clock
@@ -127,6 +132,11 @@ class Installer:
         self._passed: _Passed | None = None
         """The last check, until a reload uses it."""
         self._last_check_s = 0.0
+
+    def recover(self) -> None:
+        """Complete what an earlier daemon or the replacement of a container has left: files, and lookups of names."""
+        self.lookups.begin(late_names_in(self.file.read_server_state()))
+        self.file.recover()
 
     async def reload(
         self, text: str, max_old_workers: int, *, ends_oldest: bool = False, for_files: bool = False
@@ -148,6 +158,16 @@ class Installer:
             raise
         await self.confirm(text)
         return applied
+
+    async def follow_up(
+        self, text: str, max_old_workers: int, *, ends_oldest: bool, warm: Container[ServerKey]
+    ) -> Applied:
+        """Reload without a new lookup of names. Of the ramps of `slowstart`, only those of the `warm` servers end."""
+        self._warm = warm
+        try:
+            return await self.reload(text, max_old_workers, ends_oldest=ends_oldest)
+        finally:
+            self._warm = None
 
     async def reload_by(self, aside: str, text: str, max_old_workers: int, *, ends_oldest: bool = False) -> Applied:
         """Reload twice, first to `aside` and then to `text`, so that the second worker opens new listeners.
@@ -209,11 +229,11 @@ class Installer:
         tail = self.master.stderr_tail()
         # The file may be ahead of the worker, as with `reload.on_text = "warn"`.
         good = await asyncio.to_thread(self.file.known_good)
-        static = StaticLines(good or before or "", self.members)
+        context = ReloadContext(good or before or "", self.members, self.lookups, self._warm)
         started = self._clock()
         try:
             async with (
-                kept_health(self.master, self.file, processes, text, static) as last_state,
+                kept_health(self.master, self.file, processes, text, context) as last_state,
                 kept_counters(self.master, self.file, processes, text),
             ):
                 proof = await self.master.reload(processes)

@@ -24,6 +24,7 @@ from rosterd.proxy.config_text.carried_state import CarriedState
 from rosterd.proxy.config_text.environment import after_reload
 from rosterd.proxy.config_text.server_definitions import Configuration
 from rosterd.proxy.config_text.state_file import NO_HEALTH, content_of, reads_server_state
+from rosterd.proxy.name_lookups import NameLookups
 from rosterd.proxy.old_process import read_carried_state, read_environment
 from rosterd.proxy.referenced_files.references import without_copies
 from rosterd.proxy.reload import Master
@@ -47,16 +48,21 @@ class LastState:
 
 
 @dataclass(frozen=True, slots=True)
-class StaticLines:
-    """What tells the unedited static servers of a reload: the text that HAProxy runs, and the members' servers."""
+class ReloadContext:
+    """What a reload knows besides its text: the text that HAProxy runs, the members' servers, and what DNS answers.
+
+    Only a follow-up reload has `warm`: the servers whose `slowstart` it ends.
+    """
 
     running_text: str
     members: Container[ServerKey]
+    lookups: NameLookups
+    warm: Container[ServerKey] | None
 
 
 @asynccontextmanager
 async def kept_health(
-    master: Master, file: ConfigFile, processes: Processes, text: str, static: StaticLines
+    master: Master, file: ConfigFile, processes: Processes, text: str, context: ReloadContext
 ) -> AsyncIterator[LastState]:
     """Let a reload to `text` start with the running worker's health results; yields that worker's last state.
 
@@ -66,7 +72,7 @@ async def kept_health(
     content, kept_down, backends = NO_HEALTH, 0, None
     try:
         if processes.workers and is_read:
-            rows, kept_down, backends = await _carried_state(master, processes.workers[0], text, static)
+            rows, kept_down, backends = await _carried_state(master, processes.workers[0], text, context)
             content = content_of(rows.values())
         elif processes.workers:
             servers_state = await master.servers_state(processes.workers[0])
@@ -82,14 +88,12 @@ async def kept_health(
         _write(file, NO_HEALTH)
 
 
-async def _carried_state(master: Master, worker: Worker, text: str, static: StaticLines) -> CarriedState:
-    async def ask(command: str) -> str:
-        return await master.socket.ask(by_master(command, worker.pid))
-
-    running_text, new_text = without_copies(static.running_text), without_copies(text)
+async def _carried_state(master: Master, worker: Worker, text: str, context: ReloadContext) -> CarriedState:
+    ask = partial(master.ask_worker, worker)
+    running_text, new_text = without_copies(context.running_text), without_copies(text)
     old = Configuration(running_text, await read_environment(ask, running_text, new_text))
     new = Configuration(new_text, after_reload(running_text, old.environment, new_text))
-    return await read_carried_state(ask, old, new, static.members)
+    return await read_carried_state(ask, old, new, context.members, lookups=context.lookups, warm=context.warm)
 
 
 def _write(file: ConfigFile, content: str) -> bool:

@@ -106,7 +106,10 @@ class Master:
 
     async def servers_state(self, worker: Worker) -> str:
         """Return a worker's answer to `show servers state`. Raises `ProxyUnreachable`."""
-        return await self.socket.ask(by_master(SHOW_SERVERS, worker.pid))
+        return await self.ask_worker(worker, SHOW_SERVERS)
+
+    async def ask_worker(self, worker: Worker, command: str) -> str:
+        return await self.socket.ask(by_master(command, worker.pid))
 
     async def reload(self, before: Processes) -> ReloadProof:
         """Have HAProxy load its file in a new worker, and return the proof; `before` are the processes before that.

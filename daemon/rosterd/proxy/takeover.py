@@ -2,7 +2,8 @@
 
 `rosterd_node/haproxy.sh` runs it with the environment of the new HAProxy. The old container, which may be of any
 release, has written all of its servers' state beside FILE. This program replaces that by what a reload would carry.
-It asks the old HAProxy itself, since the socket OFFER relays any command.
+It asks the old HAProxy itself, since the socket OFFER relays any command. Names that DNS does not answer in time
+are left to the next daemon.
 
 If it fails, HAProxy does not start, and the old container stays.
 """
@@ -19,6 +20,7 @@ from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.environment import at_start
 from rosterd.proxy.config_text.server_definitions import Configuration
 from rosterd.proxy.config_text.state_file import content_of, reads_server_state, with_zero_warning_in_checks
+from rosterd.proxy.name_lookups import NameLookups
 from rosterd.proxy.old_process import read_carried_state, read_environment
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.system.event_loop import EventLoop
@@ -31,12 +33,13 @@ async def prepare(file: ConfigFile, offer: HAProxySocket) -> None:
     text = file.read() or ""
     if not reads_server_state(text, str(file.server_state)):
         return
-    ask = offer.ask_relay
+    ask, lookups = offer.ask_relay, NameLookups()
     old = Configuration(text, await read_environment(ask, text))
     new = Configuration(text, at_start(text, os.environ))
     # The next daemon learns the members' manual states from HAProxy, so they are carried like all others.
-    carried = await read_carried_state(ask, old, new, members=())
-    file.write_server_state(content_of(carried.rows.values()))
+    carried = await read_carried_state(ask, old, new, members=(), lookups=lookups)
+    late_names = {*lookups.unanswered, *lookups.unused}
+    file.write_server_state(content_of(carried.rows.values(), late_names))
     file.write(with_zero_warning_in_checks(text))  # for a file of 0.9.0 or earlier
 
 

@@ -13,7 +13,7 @@ with a back-off that grows until an attempt succeeds.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Container, Coroutine, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, TypeVar
@@ -35,7 +35,7 @@ from rosterd.errors import (
     StartRefused,
     TemplateError,
 )
-from rosterd.model import Desired, ReasonKind, Reload
+from rosterd.model import Desired, ReasonKind, Reload, ServerKey
 from rosterd.model.fingerprint import Generation, of_desired
 from rosterd.proxy.config_text.diagnostics import KnownWarnings, explain
 from rosterd.proxy.installer import Applied, Installer
@@ -53,7 +53,10 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 _FOR_FILES = frozenset({ReasonKind.FILE, ReasonKind.REQUESTED})
+_FOR_SAME_TEXT = _FOR_FILES | {ReasonKind.ADDRESS, ReasonKind.SLOWSTART}
 """The reasons of a reload that changes no line of the configuration."""
+_URGENT = frozenset({ReasonKind.REQUESTED, ReasonKind.ADDRESS})
+"""Those of them that may end an old worker, as an edit does."""
 
 
 class ConfigUpdater:
@@ -309,13 +312,16 @@ class ConfigUpdater:
         await self.wait_for_file()
         return True
 
-    async def reload(self, outcome: Outcome, plan: Reload, detour: str | None = None) -> Applied | None:
+    async def reload(
+        self, outcome: Outcome, plan: Reload, detour: str | None = None, warm: Container[ServerKey] = ()
+    ) -> Applied | None:
         """Validate, install and reload; None on failure. The caller reads HAProxy back and calls `finish_reload`.
 
-        `detour` is loaded first if the runtime socket has to be recreated. Raises `ReloadPostponed`.
+        `detour` is loaded first if the runtime socket has to be recreated. A follow-up ends the `slowstart` of the
+        `warm` servers. Raises `ReloadPostponed`.
         """
-        if plan.reasons[0].kind in _FOR_FILES:
-            return await self._reload_for_files(outcome, plan)
+        if plan.reasons[0].kind in _FOR_SAME_TEXT:
+            return await self._reload_same_text(outcome, plan, warm)
         applied = await self._attempt(self._reload.run(outcome.text, plan, detour), outcome, plan)
         self._reload.finish()
         if applied is None:
@@ -368,9 +374,9 @@ class ConfigUpdater:
         on_done(self._clock() - began_at)
         self._wake()
 
-    async def obstacle_to_file_reload(self, *, is_requested: bool) -> str:
-        """Return why a reload for files has to wait; empty if it can start."""
-        limit, ends_oldest = self._limits_for_files(is_requested=is_requested)
+    async def obstacle_to_reload(self, kind: ReasonKind) -> str:
+        """Return why a reload that changes no line has to wait; empty if it can start."""
+        limit, ends_oldest = self._limits_for(kind)
         try:
             if not ends_oldest:
                 await self._installer.ready_processes(limit)
@@ -380,26 +386,30 @@ class ConfigUpdater:
             pass  # the reload runs into the same error, and reports it
         return ""
 
-    def _limits_for_files(self, *, is_requested: bool) -> tuple[int, bool]:
+    def _limits_for(self, kind: ReasonKind) -> tuple[int, bool]:
         """Return the limit of old workers, and whether to end the oldest at that limit.
 
-        An automatic reload ends none. It also leaves half of the places free, or the next edit would end one for it.
+        Only an urgent reload does. Others also leave half of the places free, or the next edit would end one for them.
         """
-        if is_requested:
+        if kind in _URGENT:
             return self._reload.max_old_workers(), self._reload.ends_oldest()
         return max(1, self._reload.max_old_workers() // 2), False
 
-    async def _reload_for_files(self, outcome: Outcome, plan: Reload) -> Applied | None:
+    async def _reload_same_text(self, outcome: Outcome, plan: Reload, warm: Container[ServerKey]) -> Applied | None:
         """Reload with the text that HAProxy runs. A failure is no fault of the revision, and starts no back-off."""
         await self.wait_for_file()
-        limit, ends_oldest = self._limits_for_files(is_requested=plan.reasons[0].kind is ReasonKind.REQUESTED)
+        kind, installer = plan.reasons[0].kind, self._installer
+        limit, ends_oldest = self._limits_for(kind)
         try:
-            applied = await self._installer.reload(outcome.text, limit, ends_oldest=ends_oldest, for_files=True)
+            if kind in _FOR_FILES:
+                applied = await installer.reload(outcome.text, limit, ends_oldest=ends_oldest, for_files=True)
+            else:
+                applied = await installer.follow_up(outcome.text, limit, ends_oldest=ends_oldest, warm=warm)
         except ReloadPostponed:
             raise
         except ProxyError as error:
             self._last_failure = str(error)
-            if not isinstance(error, ConfigRefused):
+            if not (isinstance(error, ConfigRefused) and kind in _FOR_FILES):  # a rejected file has its own event
                 self._count_failed_reload(plan)
                 log.error("reload.failed", kind=type(error).__name__, error=str(error), reasons=shown_reasons(plan))
             self._reload.record(plan, self._last_failure)

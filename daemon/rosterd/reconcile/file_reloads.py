@@ -202,7 +202,7 @@ class FileReloads:
     async def _automatic_reload(self) -> Reload | None:
         if self._clock() < self._check_at and self._tracker.rejections:
             return None
-        self._obstacle = await self._updater.obstacle_to_file_reload(is_requested=False)
+        self._obstacle = await self._updater.obstacle_to_reload(ReasonKind.FILE)
         if self._obstacle:
             self._retry_at = self._clock() + RETRY_S
             return None
@@ -224,7 +224,7 @@ class FileReloads:
             outcome = "reloaded" if has_reloaded else "unchanged"
             self._answer(number, "failed" if error else outcome, error)
             return None
-        self._obstacle = await self._updater.obstacle_to_file_reload(is_requested=True)
+        self._obstacle = await self._updater.obstacle_to_reload(ReasonKind.REQUESTED)
         if self._obstacle:
             return None
         tracker.retry_rejected()

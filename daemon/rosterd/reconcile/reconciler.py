@@ -39,6 +39,7 @@ from rosterd.reconcile.decision_events import log_staleness
 from rosterd.reconcile.features import Certificates, TrafficSteering
 from rosterd.reconcile.file_reloads import FileReloads
 from rosterd.reconcile.first_checks import FirstChecks
+from rosterd.reconcile.follow_up_reloads import FollowUpReloads
 from rosterd.reconcile.guard_file import GuardFile
 from rosterd.reconcile.health import CheckDetails, HealthHistory, without_unwanted
 from rosterd.reconcile.heir_checks import HeirChecks
@@ -184,6 +185,7 @@ class Reconciler:
             jitter=deps.jitter,
         )
         self.file_reloads = FileReloads(deps.installer.referenced, self.config_updater, deps.edits, deps.runtime, clock)
+        self.follow_ups = FollowUpReloads(deps.installer, self.config_updater, self.wakeup.set, clock)
 
         self.version = 0
         """Changes whenever the state of the loop may have."""
@@ -211,7 +213,7 @@ class Reconciler:
         planned = await self._plan(goal, now)
         self._follow_first_checks(planned, goal)
         await self._apply(planned, goal)
-        await self._reload_for_files(planned.plan, goal)
+        await self._reload_same_text(planned.plan, goal)
 
     # --- observe ---------------------------------------------------------------------------------------------------
 
@@ -300,7 +302,9 @@ class Reconciler:
         if self.decider.decision is None and not self._knows_enough(now):
             return None
         if self.decider.outcome is None:
-            self.decider.inherit_from_file(self.config_updater.config_on_disk())
+            stored = self.config_updater.config_on_disk()
+            self.decider.inherit_from_file(stored)
+            self.follow_ups.returning.take_stored(stored or "")
         self._journal.members_changed(await self.decider.take_members(now))
         if await self._update_services(now):
             self._journal.members_changed(await self.decider.take_members(now))  # tags for a new service count now
@@ -505,8 +509,8 @@ class Reconciler:
         elif not self.observer.silence.has_lost_socket:  # that reload begins with another text
             self.config_updater.check_ahead(outcome)
 
-    async def _reload_for_files(self, applied: Plan | None, goal: Goal) -> None:
-        """Reload for a changed file or on request, if that is due and the pass had nothing else to send."""
+    async def _reload_same_text(self, applied: Plan | None, goal: Goal) -> None:
+        """Reload for a changed file, on request or as a follow-up, if that is due and the pass had nothing to send."""
         has_sent_nothing = isinstance(applied, Nothing) or (isinstance(applied, Runtime) and not applied.actions)
         is_idle = has_sent_nothing and not goal.is_on_trial
         if plan := await self.file_reloads.next_reload(self.haproxy.running, is_idle=is_idle):
@@ -514,6 +518,11 @@ class Reconciler:
             self._journal.planned(plan)
             await self._reload(plan, goal.outcome)
             self.file_reloads.finish()
+        elif plan := await self.follow_ups.next_reload(self.haproxy.running, is_idle=is_idle):
+            self._journal.begin("reload")
+            self._journal.planned(plan)
+            await self._reload(plan, goal.outcome)
+            self.follow_ups.finish()
 
     def _quiet_s(self) -> float:
         """Return the time spent on the change of this pass; 0 if another change may have arrived meanwhile."""
@@ -529,7 +538,7 @@ class Reconciler:
         if self.observer.silence.has_lost_socket:
             detour = await self._deps.renderer.configuration(outcome.revision, outcome.detour_variables())
         try:
-            applied = await self.config_updater.reload(outcome, plan, detour)
+            applied = await self.config_updater.reload(outcome, plan, detour, self.follow_ups.returning.keys)
         except ReloadPostponed:
             self._journal.resume_trace(trace)
             return
@@ -622,7 +631,8 @@ class Reconciler:
         now, decision = self._clock(), self.decider.decision
         deadlines = decision.review_at if decision else None, self._stale_at, self.startup.first_file_at
         times = [self.polls.due_at, *(at for at in deadlines if at is not None and at > now)]
-        times += (at for at in (self.config_updater.due_at, self.file_reloads.due_at) if at is not None)
+        reloads = self.config_updater.due_at, self.file_reloads.due_at, self.follow_ups.due_at
+        times += (at for at in reloads if at is not None)
         return max(0.0, min(times) - now)
 
     async def _sleep(self, max_s: float) -> None:

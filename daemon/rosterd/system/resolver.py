@@ -7,7 +7,7 @@ import re
 import socket
 import threading
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
@@ -80,15 +80,10 @@ def _words(path: Path) -> list[list[str]]:
     return [words for line in text.splitlines() if (words := line.partition("#")[0].split())]
 
 
-async def addresses_of(names: Collection[str], within_s: float) -> Mapping[str, tuple[str, ...]]:
-    """Return the addresses, the preferred one first, of the names that resolve in time."""
-    found: dict[str, tuple[str, ...]] = {}
-
-    async def resolve(name: str) -> None:
-        with suppress(OSError, ValueError):  # a label that is too long is a ValueError
-            async with asyncio.timeout(within_s):
-                answers = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
-            found[name] = tuple(str(where[0]) for *_, where in answers)
-
-    await asyncio.gather(*map(resolve, names))
-    return found
+async def addresses_of(name: str) -> tuple[str, ...]:
+    """Return the addresses of a name, the preferred one first; none if it does not resolve. It has no deadline."""
+    try:
+        answers = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
+    except (OSError, ValueError):  # a label that is too long is a ValueError
+        return ()
+    return tuple(str(where[0]) for *_, where in answers)

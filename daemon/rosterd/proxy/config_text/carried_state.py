@@ -5,7 +5,10 @@ The new process is as after a fresh start from its file, with these exceptions:
 - Health. A server that a check or its agent keeps out stays out, if it has not moved and something can bring it back.
   An ignored check stays off. A new server waits for its first check: see `untried_rows`.
 - A manual state lasts while the server's own line is unchanged.
-- An unchanged host name keeps its last address, unless it now resolves elsewhere.
+- A server with an unchanged host name keeps its last address if the name does not resolve, or if the name still lists
+  it and the server is up or has a manual state. Otherwise it gets the first address. If it was down, it then waits for
+  its checks, unless requests would fail meanwhile.
+- A follow-up reload is nobody's edit, so it lets a `slowstart` go on, except for the servers whose ramp it is to end.
 
 Each is a row of the server state file. A row always replaces the port of the line, and the health that a server has
 from `track`. So rows are built from the new line, and a server whose line is uncertain gets none.
@@ -15,7 +18,8 @@ Sources: HAProxy's management guide, "show servers state"; `src/server_state.c`.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -62,6 +66,19 @@ class CarriedState(NamedTuple):
     backends: Mapping[str, Mapping[str, RunningServer]]
 
 
+class Answer(NamedTuple):
+    """The addresses of a host name, the preferred one first. If it `is_slow`, so would HAProxy's own lookup be."""
+
+    addresses: Sequence[str]
+    is_slow: bool = False
+
+
+class AddressChange(NamedTuple):
+    key: ServerKey
+    name: str
+    address: str
+
+
 def names_to_resolve(new: Configuration) -> set[str]:
     """Return the host names for which a carried address would replace HAProxy's own lookup."""
     return {
@@ -74,27 +91,42 @@ def names_to_resolve(new: Configuration) -> set[str]:
 
 
 def carried_state(
-    old: OldProcess, new: Configuration, members: Container[ServerKey], resolved: Mapping[str, Sequence[str]]
+    old: OldProcess,
+    new: Configuration,
+    members: Container[ServerKey],
+    resolved: Mapping[str, Answer],
+    warm: Container[ServerKey] | None = None,
 ) -> CarriedState:
     """Return what a process that starts from `new` gets. Raises `ProxyGarbled`.
 
-    The daemon itself restores the manual states of `members`. `resolved` has the addresses of those `names_to_resolve`
-    that resolve now.
+    The daemon itself restores the manual states of `members`. `resolved` has those `names_to_resolve` that resolve now.
+    Only a follow-up reload has `warm`: the servers whose ramp it ends.
     """
     backends = parse_servers_state(old.servers_state)
     with_empty = {name: backends.get(name, {}) for name in (*backends, *old.backend_names)}
     rows = {row.key: row for row in untried_rows(with_empty, new)}
+    servers = list(_staying_servers(old, new))
+    changes = {each.key: each.address for each in _address_changes(servers, members, resolved)}
     kept_down = 0
-    for server in _staying_servers(old, new):
+    for server in servers:
         row = _health_row(server)
+        if server.key in changes and not server.shown.up and not _can_wait(server, backends):
+            row = None
         if row and row.check != IGNORED:
             kept_down += 1
-        row = _with_manual_state(row or rows.get(server.key), server, members)
-        row = _with_last_address(row, server, resolved)
+        row = _with_manual_state(row or _ramp_row(server, warm) or rows.get(server.key), server, members)
+        row = _with_address(row, server, _answer_for(server, resolved), changes.get(server.key))
         if row:
             rows[server.key] = row
     rows = {key: _with_tracked_health(row, rows, new) for key, row in rows.items()}
     return CarriedState(rows, kept_down, backends)
+
+
+def address_changes(
+    process: OldProcess, members: Container[ServerKey], resolved: Mapping[str, Answer]
+) -> list[AddressChange]:
+    """Return the servers to which a reload without an edit would give another address. Raises `ProxyGarbled`."""
+    return list(_address_changes(list(_staying_servers(process, process.config)), members, resolved))
 
 
 # --- which server is which ----------------------------------------------------------------------------------------
@@ -242,7 +274,8 @@ def _with_tracked_health(row: StateRow, rows: Mapping[ServerKey, StateRow], new:
     while (tracked := _tracked_by(chain[-1], new)) and tracked not in chain:
         chain.append(tracked)
     checked = rows.get(chain[-1])
-    return row._replace(op_state=checked.op_state if checked else OpState.RUNNING)
+    has_health = checked and (checked is row or checked.op_state is not OpState.STARTING)  # a ramp is no health
+    return row._replace(op_state=checked.op_state if checked and has_health else OpState.RUNNING)
 
 
 def _tracked_by(key: ServerKey, new: Configuration) -> ServerKey | None:
@@ -253,15 +286,24 @@ def _tracked_by(key: ServerKey, new: Configuration) -> ServerKey | None:
     return (backend or key[0], name) if name else None
 
 
+def _ramp_row(server: _Server, warm: Container[ServerKey] | None) -> StateRow | None:
+    """Return the row by which a `slowstart` goes on. HAProxy ends it all the same for a line with `rise 1`."""
+    shown = server.shown
+    if warm is None or server.key in warm or not shown.is_ramping or not server.line.options.check:
+        return None
+    return StateRow(*server.key, server.endpoint.port, OpState.STARTING, age_s=shown.age_s)
+
+
 # --- manual states ------------------------------------------------------------------------------------------------
 
 _AS_ITS_LINE_SAYS = (0, DISABLED_BY_LINE | FORCED_MAINT)
+_SET_ASIDE = FORCED_MAINT | FORCED_DRAIN
 
 
 def _with_manual_state(row: StateRow | None, server: _Server, members: Container[ServerKey]) -> StateRow | None:
     """Add the state that an operator has set. An `enable server` for a `disabled` line counts too."""
     shown = server.shown
-    admin_bits = shown.admin_bits & (FORCED_MAINT | FORCED_DRAIN | DISABLED_BY_LINE)
+    admin_bits = shown.admin_bits & (_SET_ASIDE | DISABLED_BY_LINE)
     if shown.has_agent:
         return row  # an agent check sets the same bits as a command
     if server.key in members:
@@ -281,19 +323,61 @@ def _with_manual_state(row: StateRow | None, server: _Server, members: Container
 # --- addresses of host names --------------------------------------------------------------------------------------
 
 
-def _with_last_address(row: StateRow | None, server: _Server, resolved: Mapping[str, Sequence[str]]) -> StateRow | None:
-    """Add the last address of an unchanged name, so that the server needs no DNS to go on serving."""
-    shown, endpoint = server.shown, server.endpoint
+def _address_changes(
+    servers: Collection[_Server], members: Container[ServerKey], resolved: Mapping[str, Answer]
+) -> Iterator[AddressChange]:
+    """Yield the servers that give up their last address.
+
+    The slots of a `server-template` share a name. None gets the address of another while the name has a free one:
+    HAProxy's resolvers might otherwise move the healthy slot to the dead address.
+    """
+    answered = [(server, answer) for server in servers if (answer := _answer_for(server, resolved))]
+    in_use = defaultdict[tuple[str, Endpoint], set[str]](set)
+    for server, _ in answered:
+        in_use[server.shown.backend, server.endpoint].add(str(server.shown.address))
+    for server, answer in answered:
+        last = str(server.shown.address)
+        if last in answer.addresses and _is_alive_or_set_aside(server, members):
+            continue
+        taken = in_use[server.shown.backend, server.endpoint]
+        first = next((each for each in answer.addresses if each == last or each not in taken), answer.addresses[0])
+        if first != last:
+            yield AddressChange(server.key, server.endpoint.host_name, first)
+
+
+def _answer_for(server: _Server, resolved: Mapping[str, Answer]) -> Answer | None:
+    """Return the addresses that HAProxy's own lookup would give a server which has a last one."""
+    answer, prefix = resolved.get(server.endpoint.host_name), server.endpoint.prefix
+    if answer is None or "libc" not in server.line.options.init_addr or not _has_address_from_its_name(server):
+        return None
+    addresses = [each for each in answer.addresses if not prefix.endswith("4" if ":" in each else "6")]
+    return answer._replace(addresses=addresses) if addresses else None
+
+
+def _is_alive_or_set_aside(server: _Server, members: Container[ServerKey]) -> bool:
+    """True if it is up, or out for another reason than a failed check: a manual state, its agent, `disable-on-404`."""
+    row = _with_manual_state(_health_row(server), server, members)
+    if row is None:
+        return server.is_known_up
+    return server.is_known_up or row.op_state is OpState.STOPPING or bool(row.admin_bits & _SET_ASIDE)
+
+
+def _can_wait(server: _Server, backends: Mapping[str, Mapping[str, RunningServer]]) -> bool:
+    """True if no request fails while the server awaits its checks: another one takes it, or it waits too."""
+    backend = server.shown.backend
+    return (backend, WAIT_SERVER) in server.new.servers or any(each.serves for each in backends[backend].values())
+
+
+def _with_address(row: StateRow | None, server: _Server, answer: Answer | None, other: str | None) -> StateRow | None:
+    """Add the last address of an unchanged name, or the `other` one, so that the server needs no DNS to serve."""
+    shown = server.shown
     if not _has_address_from_its_name(server):
         return row
-    last = str(shown.address)
-    if "libc" in server.line.options.init_addr and endpoint.host_name in resolved:
-        # A row would vouch for unknown health, and HAProxy can look the name up itself.
-        needs_no_row = row is None and not server.is_known_up
-        if needs_no_row or last not in resolved[endpoint.host_name]:
-            return row
-    row = (row or server.plain_row)._replace(address=last)
-    if endpoint.is_srv_record:
+    has_unknown_health = row is None and (other is not None or not server.is_known_up)
+    if has_unknown_health and answer and not answer.is_slow:
+        return None  # a row would vouch for that health, and HAProxy can look the name up itself
+    row = (row or server.plain_row)._replace(address=other or str(shown.address))
+    if server.endpoint.is_srv_record:
         return row._replace(port=shown.port, host_name=shown.host_name, srv_record=shown.srv_record)
     return row
 

@@ -54,6 +54,7 @@ class StartOptions(NamedTuple):
     fall: str
     disabled: bool
     weight: str
+    slowstart: str
 
 
 class ServerDefinition(NamedTuple):
@@ -157,6 +158,7 @@ def _start_options(values: Mapping[str, str]) -> StartOptions:
         fall=values.get("fall", ""),
         disabled=bool(values.get("disabled")),
         weight=values.get("weight", ""),
+        slowstart=values.get("slowstart", ""),
     )
 
 

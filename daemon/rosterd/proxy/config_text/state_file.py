@@ -20,14 +20,21 @@ INIT_ADDR = "ROSTERD_INIT_ADDR"
 NO_HEALTH = "1\n"
 """The content without a row: only the format's version. HAProxy 2.6 warns if the file is missing."""
 
+_LATE_NAME = "# no answer in time for "
 _FILE = "server-state-file"
 _LOAD = "load-server-state-from-file"
 _ZERO_WARNING = "zero-warning"
 _IF_CHECKING = f".if defined({INIT_ADDR})  # by rosterd: only in its `haproxy -c`, since carried health causes warnings"
 
 
-def content_of(rows: Iterable[StateRow]) -> str:
-    return NO_HEALTH + "".join(row.line for row in rows)
+def content_of(rows: Iterable[StateRow], late_names: Iterable[str] = ()) -> str:
+    """Return the file's content. The `late_names` are comments, for the daemon that starts next."""
+    return "".join((NO_HEALTH, *(row.line for row in rows), *(f"{_LATE_NAME}{name}\n" for name in sorted(late_names))))
+
+
+def late_names_in(content: str) -> list[str]:
+    """Return the host names whose lookup came too late for the rows."""
+    return [line.removeprefix(_LATE_NAME) for line in content.split("\n") if line.startswith(_LATE_NAME)]
 
 
 def with_server_state(text: str, path: str) -> str:

@@ -29,6 +29,8 @@ _FULL_HEALTH = 100
 
 class OpState(IntEnum):
     DOWN = 0
+    STARTING = 1
+    """In the ramp of `slowstart`, which began `age_s` ago."""
     RUNNING = 2
     STOPPING = 3
     """One check that passes ends this state."""

@@ -149,8 +149,9 @@ _CHECK_FAILED = 2
 _CHECK_PASSED = 3
 
 # Values of srv_op_state with traffic: starting (slowstart) and running, but not stopped (0) or stopping (3).
-_UP_STATES = frozenset({1, 2})
-_UP_TEXTS = frozenset(map(str, _UP_STATES))
+_STARTING, _RUNNING = 1, 2
+_UP_STATES = frozenset({_STARTING, _RUNNING})
+_RUNNING_TEXT = str(_RUNNING)
 _STOPPED = 0
 _STOPPING = 3
 
@@ -175,6 +176,7 @@ class HealthRow:
     age_s: int
     up: bool
     stopping: bool
+    is_ramping: bool
     in_maintenance: bool
     out_by_agent: AdminState
     never_checked: bool
@@ -210,7 +212,7 @@ def _known_rows(header: Sequence[str]) -> _StateRows:
 
 
 def health_rows(text: str) -> Iterator[HealthRow]:
-    """Yield the servers that get no traffic, or have any admin state, a check that is off, or a host name.
+    """Yield the servers that get no traffic, ramp up, or have any admin state, a check that is off, or a host name.
 
     The other rows, possibly thousands, are skipped after reading five columns.
     """
@@ -220,7 +222,7 @@ def health_rows(text: str) -> Iterator[HealthRow]:
     last = max(state, admin, weight, check, name)
     for line in filter(None, body.split("\n")):
         words = line.split(" ", last + 1)
-        is_in = words[last:] and words[state] in _UP_TEXTS and words[admin] == "0" != words[weight]
+        is_in = words[last:] and words[state] == _RUNNING_TEXT and words[admin] == "0" != words[weight]
         if not is_in or words[check] == _CHECK_OFF_TEXT or words[name] != "-":
             yield _health(_state_row(header, line))
 
@@ -259,6 +261,7 @@ def _health(row: Mapping[str, str]) -> HealthRow:
         age_s=_number(row["srv_time_since_last_change"]),
         up=op_state in _UP_STATES,
         stopping=op_state == _STOPPING,
+        is_ramping=op_state == _STARTING,
         in_maintenance=state is AdminState.MAINT,
         out_by_agent=out_by_agent,
         never_checked=row[STATUS] in NOT_CHECKED_YET,
@@ -324,6 +327,7 @@ def _condition(words: tuple[str, ...]) -> Mapping[str, Any]:
         "out_by_agent": out_by_agent,
         "out_by_tracked": out_by_tracked,
         "stopping": op_state == _STOPPING,
+        "is_ramping": op_state == _STARTING,
         "disabled_in_file": state is AdminState.MAINT and bool(admin_bits & _DISABLED_IN_FILE),
         "check_failure": failure,
         "rising": op_state == _STOPPED and only_check_decides and not failure,

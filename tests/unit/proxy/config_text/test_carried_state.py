@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rosterd.proxy.config_text.carried_state import OldProcess, carried_state, names_to_resolve
+from rosterd.proxy.config_text.carried_state import Answer, OldProcess, address_changes, carried_state, names_to_resolve
 from rosterd.proxy.config_text.environment import after_reload, at_start
 from rosterd.proxy.config_text.lines import without_sections
 from rosterd.proxy.config_text.server_definitions import Configuration
@@ -16,12 +16,16 @@ TEXT = "backend app\n    server a 192.0.2.1:80 check\n"
 BY_NAME = TEXT.replace("192.0.2.1", "db.example")
 
 
-def rows(old=TEXT, new=None, *, members=(), resolved=None, variables=({}, {}), **columns):
-    """Return the rows for a server that is up at 192.0.2.1:80, unless `columns` say otherwise."""
-    shown = DOWN | {"be_name": "app", "srv_op_state": "2", "srvrecord": columns.pop("srvrecord", "-")}
-    shown |= {f"srv_{name}": str(value) for name, value in columns.items()}
-    process = OldProcess(Configuration(old, variables[0]), answer(shown))
-    return list(carried_state(process, Configuration(new or old, variables[1]), members, resolved or {}).rows.values())
+def shown(**columns):
+    """Return a server that is up at 192.0.2.1:80, unless `columns` say otherwise."""
+    usual = DOWN | {"be_name": "app", "srv_op_state": "2", "srvrecord": columns.pop("srvrecord", "-")}
+    return usual | {f"srv_{name}": str(value) for name, value in columns.items()}
+
+
+def rows(old=TEXT, new=None, *, members=(), dns=None, variables=({}, {}), warm=None, beside=(), **columns):  # noqa: PLR0913
+    process = OldProcess(Configuration(old, variables[0]), answer(shown(**columns), *beside))
+    resolved = {"db.example": dns} if dns else {}
+    return list(carried_state(process, Configuration(new or old, variables[1]), members, resolved, warm).rows.values())
 
 
 @pytest.mark.parametrize(
@@ -134,8 +138,66 @@ def test_reload_knows_a_variable_unless_haproxys_versions_differ_on_it():
     ],
 )
 def test_unchanged_name_keeps_its_address(new, addresses, kept):
-    found = rows(BY_NAME, new, resolved=addresses and {"db.example": addresses}, fqdn="DB.example")
+    found = rows(BY_NAME, new, dns=addresses and Answer(addresses), fqdn="DB.example")
     assert [(row.address, row.port) for row in found] == kept
+
+
+OLD, NEW = "192.0.2.1", "192.0.2.2"
+
+
+@pytest.mark.parametrize(
+    ("columns", "address"),
+    [
+        pytest.param({}, OLD, id="up"),
+        pytest.param({"op_state": 0}, NEW, id="down"),
+        pytest.param({"op_state": 0, "admin_state": 1}, OLD, id="disabled"),
+        pytest.param({"op_state": 0, "admin_state": 8}, OLD, id="drained and down"),
+        pytest.param({"op_state": 3}, OLD, id="disable-on-404"),
+        pytest.param({"op_state": 0, "admin_state": 1, "agent_state": 22}, OLD, id="disabled by its agent"),
+        pytest.param({"op_state": 0, "agent_state": 22}, NEW, id="down beside its agent"),
+    ],
+)
+def test_listed_address_stays_unless_its_check_has_failed(columns, address):
+    text, late = BY_NAME.replace("check", "check agent-check"), Answer([NEW, OLD], is_slow=True)
+    assert [row.address for row in rows(text, dns=late, fqdn="db.example", **columns)] == [address]
+    process = OldProcess(Configuration(text), answer(shown(fqdn="db.example", **columns)))
+    changes = address_changes(process, (), {"db.example": late})
+    assert [each.address for each in changes] == ([NEW] if address == NEW else [])
+
+
+@pytest.mark.parametrize(
+    ("addresses", "more", "found"),
+    [
+        pytest.param([NEW, OLD], "", [], id="alone"),
+        pytest.param([NEW, OLD], "server b 192.0.2.9:80", [(NEW, OpState.DOWN)], id="another one serves"),
+        pytest.param([NEW, OLD], "server rosterd:wait 127.0.0.1:1 backup", [(NEW, OpState.DOWN)], id="requests wait"),
+        pytest.param([OLD, NEW], "", [(OLD, OpState.DOWN)], id="the dead one is first"),
+    ],
+)
+def test_dead_server_at_another_address_waits_for_its_checks_unless_requests_would_fail(addresses, more, found):
+    beside = [shown(name="b", addr="192.0.2.9")] if "server b" in more else []
+    carried = rows(f"{BY_NAME}{more}\n", dns=Answer(addresses), beside=beside, fqdn="db.example", op_state=0)
+    assert [(row.address, row.op_state) for row in carried] == found
+
+
+@pytest.mark.parametrize(("free", "address"), [([], OLD), (["192.0.2.3"], "192.0.2.3")])
+def test_dead_slot_does_not_get_the_address_of_another(free, address):
+    text = "backend app\nserver-template s 2 db.example:80 check resolvers dns\n"
+    beside = [shown(name="s2", addr=NEW, fqdn="db.example")]
+    found = rows(text, dns=Answer([NEW, *free, OLD]), beside=beside, name="s1", fqdn="db.example", op_state=0)
+    assert [row.address for row in found] == [address, NEW]
+
+
+def test_first_address_is_of_the_family_that_the_line_asks_for():
+    late = Answer(["2001:db8::1", NEW], is_slow=True)
+    assert [row.address for row in rows(BY_NAME.replace("db.", "ipv4@db."), dns=late, fqdn="db.example")] == [NEW]
+
+
+def test_only_a_follow_up_lets_a_ramp_go_on():
+    ramping = {"op_state": 1, "time_since_last_change": 7}
+    assert [(row.op_state, row.age_s) for row in rows(warm=(), **ramping)] == [(OpState.STARTING, 7)]
+    assert not rows(warm={KEY}, **ramping)
+    assert not rows(**ramping)
 
 
 def test_unchanged_srv_record_keeps_its_target():
