@@ -10,8 +10,9 @@ import sys
 
 import pytest
 
-from rosterd.config.last_good import FORMAT_FILE, GoodTemplate
+from rosterd.config.last_good import FORMAT_FILE, GoodTemplate, read_good_template
 from rosterd.config.template import Part, Template
+from rosterd.system.state_writer import StateWriters
 from rosterd_node import join_token
 from testbed import forked_rosterd
 from tests.compat import interface
@@ -83,9 +84,9 @@ def test_kept_template_with_included_files_is_read_in_both_directions(tmp_path, 
         f"from rosterd.config.template import Part, Template; good = GoodTemplate(pathlib.Path('{tmp_path}'))"
     )
     installed(SECOND).python("-c", f"{start}; asyncio.run(good.keep({template!r}))")
-    assert GoodTemplate(tmp_path).read() == template
+    assert read_good_template(tmp_path) == template
     (tmp_path / "last-good.cfg.j2").unlink()
-    asyncio.run(GoodTemplate(tmp_path).keep(template))
+    asyncio.run(GoodTemplate(tmp_path, StateWriters()).keep(template))
     assert installed(SECOND).python("-c", f"{start}; print(good.read() == {template!r})") == "True\n"
 
 

@@ -14,6 +14,7 @@ from rosterd.notify.receivers import Receiver
 from rosterd.notify.store import Store
 from rosterd.reconcile.guard_file import GuardFile
 from rosterd.reconcile.manual_notes import ManualNotes
+from rosterd.system.state_writer import StateWriters
 from rosterd_node import container, serf_snapshot
 from rosterd_node.agent_settings import read_settings
 from rosterd_node.membership import parse_settings
@@ -163,10 +164,10 @@ def test_rotated_key_outlives_an_upgrade_and_a_rollback(tmp_path, commit, releas
 @pytest.mark.stored_data
 def test_written_off_machines_outlive_an_upgrade_and_a_rollback(tmp_path, commit, release):
     file = Path(shutil.copy(FROZEN / commit / "guard.json", tmp_path))
-    written_off = GuardFile(tmp_path).read()
+    written_off = GuardFile(tmp_path, StateWriters()).read()
     assert written_off == {("nodes", "web2")}
     file.unlink()
-    asyncio.run(GuardFile(tmp_path).keep(written_off))
+    asyncio.run(GuardFile(tmp_path, StateWriters()).keep(written_off))
     assert lost_in(json.loads(file.read_bytes()), json.loads(recorded(commit, "guard.json"))) == []
     assert release.python("-c", READ_GUARD, tmp_path) == "('nodes', 'web2')\n"
 
@@ -175,15 +176,21 @@ def test_written_off_machines_outlive_an_upgrade_and_a_rollback(tmp_path, commit
 @pytest.mark.stored_data
 def test_manual_states_of_ports_and_the_time_of_a_return_open_whole(tmp_path, commit):
     file = Path(shutil.copy(FROZEN / commit / "manual-states-of-ports.json", tmp_path / "manual-states.json"))
-    before, notes = json.loads(file.read_bytes()), ManualNotes()
-    stored = StoredNotes(tmp_path, notes)
+    before = json.loads(file.read_bytes())
+    StoredNotes(tmp_path, notes := ManualNotes(), StateWriters())
     assert {name: (note.state, note.is_of_machine) for (_, name), note in notes.all.items()} == {
         "web1:3001": (AdminState.MAINT, True),
         "web1:3002": (AdminState.MAINT, True),
         "web2:3002": (AdminState.DRAIN, False),
     }
     file.unlink()
-    stored._write(notes.all)
+
+    async def store_anew():
+        StoredNotes(tmp_path, other := ManualNotes(), writers := StateWriters())
+        other.restore(notes.all)
+        await writers.retry()
+
+    asyncio.run(store_anew())
     assert lost_in(json.loads(file.read_bytes()), before) == []
 
 

@@ -12,6 +12,7 @@ from rosterd.proxy.referenced_files.references import Reference
 from rosterd.proxy.referenced_files.store import Store
 from rosterd.proxy.referenced_files.versions import read_version
 from rosterd.serf.missing_search import MissingSearch
+from rosterd.system.state_writer import StateWriters
 from rosterd_node.hosts import config, twins
 from tests.compat.frozen_engine import FROZEN
 from tests.compat.releases import EIGHTH, NINTH, TENTH
@@ -50,7 +51,15 @@ def test_missing_node_can_be_given_up_and_keeps_its_other_fields(state):
 
     async def give_up():
         has_read = asyncio.Event()
-        search = MissingSearch(join=None, interval_s=1, warning_s=1, state_dir=state, latest=has_read.set, show=print)
+        search = MissingSearch(
+            join=None,
+            interval_s=1,
+            warning_s=1,
+            state_dir=state,
+            writers=StateWriters(),
+            latest=has_read.set,
+            show=print,
+        )
         running = asyncio.create_task(search.run())
         await asyncio.wait_for(has_read.wait(), 60)
         assert await search.give_up("web2")

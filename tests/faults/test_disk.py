@@ -22,6 +22,7 @@ from demo.traffic.client import get_object
 from demo.traffic.load import LoadPlan, failures
 from demo.waiting import ask_until
 from rosterd.api.problems.verdict import severity_of
+from rosterd.model import AdminState
 from testbed.balancer import Balancer
 from testbed.load import PATIENT_S, load_in_a_task
 from testbed.polling import until
@@ -125,6 +126,33 @@ def test_servers_are_added_on_a_read_only_disk_and_the_file_is_written_later(tmp
             balancer.wait_served(first, second)
         balancer.until(lambda: file_error(balancer) == "", "the error to be over")
         assert second.name in balancer.haproxy.config.read_text()
+
+
+@pytest.mark.stored_data
+def test_machine_that_is_taken_out_on_a_full_disk_stays_out_after_a_reboot(tmp_path: Path, disk: Path) -> None:
+    """The reboot is a power cut, so the daemon has to store the state while it runs."""
+    with on_disk(tmp_path, disk) as balancer:
+        balancer.start()
+        stays, web1 = balancer.add_web(), balancer.add_web(name="web1")
+        balancer.wait_served(stays, web1)
+        filler = fill(disk)
+        assert balancer.daemon.command("maint", "--local", "web1").returncode == 0
+        balancer.remove(web1)
+        balancer.daemon.wait_event("manual_states.backup_failed")
+        filler.unlink()
+        balancer.until((disk / "manual-states.json").exists, "the stored state")
+        balancer.wait_converged()
+
+        balancer.daemon.end(signal.SIGKILL)
+        balancer.kill_haproxy()
+        balancer.daemon.start()
+        balancer.start_haproxy()
+        balancer.add_web(web1.address, "web1")
+        balancer.until(lambda: "web1" in balancer.running_names(), "the machine's return")
+        balancer.wait_converged()
+        assert balancer.running_server("web1").state is AdminState.MAINT
+        assert balancer.answering() == {stays.address}
+        assert len(balancer.daemon.events("manual_states.backup_failed")) == 1
 
 
 def test_daemon_works_although_its_log_is_on_a_full_disk(tmp_path: Path, disk: Path) -> None:

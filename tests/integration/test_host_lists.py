@@ -16,6 +16,7 @@ from rosterd.recording.recorder import frames_of
 from rosterd.recording.replay import replayed
 from rosterd.serf.host_lists import HostLists
 from rosterd.serf.stored_lists import read_retired
+from rosterd.system.state_writer import StateWriters
 from rosterd_node.hosts import listing, peer_lists, tls
 from rosterd_node.hosts.list_server import ListServer
 from testbed.balancer import Balancer
@@ -117,7 +118,7 @@ async def test_only_a_lone_host_with_nothing_to_run_expects_no_server(tmp_path: 
     keyring.write_text(json.dumps([OLD]))
     address, server, listener = free_address(), ListServer(), Listener()
     tags = {"registrar.host": "web1", "registrar.list": str(PORT)}
-    lists = HostLists(listener, keyring, tmp_path / "hosts.json")
+    lists = HostLists(listener, keyring, tmp_path / "hosts.json", StateWriters())
     lists.snapshot_read(Snapshot((record("web1-agent", address, **tags),), 0))
     assert not listener.snapshots[-1].expects_no_server
 
@@ -152,7 +153,7 @@ async def test_balancer_remembers_what_another_host_has_retired(tmp_path: Path) 
             await stack.enter_async_context(server.serving(address, PORT, lambda: [OLD]))
 
         def start_balancer(*hosts):
-            lists = HostLists(listener, keyring, file)
+            lists = HostLists(listener, keyring, file, StateWriters())
             lists.snapshot_read(Snapshot(hosts, 0))
             return group.create_task(lists.run())
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from rosterd.api.problems import OPEN_GOSSIP
-from rosterd.config.last_good import GoodTemplate
+from rosterd.config.last_good import read_good_template
 from testbed.balancer import Balancer, WebNode, throughout
 from testbed.shipped import SHIPPED_SOURCE
 
@@ -197,7 +197,7 @@ def test_edit_that_leaves_a_server_out_is_rejected_without_a_reload(balancer: Ba
     assert balancer.running_names() == {web.name}
     status = balancer.daemon.status()
     assert (status["reloads"], status["reloads_failed"]) == (before["reloads"], before["reloads_failed"])
-    assert GoodTemplate(balancer.directory).read().source == good
+    assert read_good_template(balancer.directory).source == good
 
 
 def test_settings_with_networks_cause_no_warning_about_open_gossip(balancer: Balancer) -> None:

@@ -33,6 +33,7 @@ from rosterd.report import Report
 from rosterd.settings import Settings
 from rosterd.system.event_loop import LongSteps
 from rosterd.system.sd_notify import Notifier
+from rosterd.system.state_writer import StateWriters
 from rosterd.telemetry.metrics import Metrics
 from rosterd.telemetry.trace import traces
 from tests.support.haproxy_fake import HAProxyFake
@@ -161,6 +162,7 @@ class Loop:
     own_check: OwnCheck = passes
     notifier: type[Notifier] = Notifier
     steps: LongSteps = field(default_factory=LongSteps)
+    writers: StateWriters = field(default_factory=StateWriters)
     decisions: list[tuple[Outcome, float]] = field(default_factory=list)
     """Each decision that was recorded, with its time."""
 
@@ -181,10 +183,11 @@ class Loop:
         self.control = build_control(
             Dependencies(
                 edits=self.edits,
-                good_template=GoodTemplate(self.directory),
-                good_overrides=GoodOverrides(self.directory),
+                good_template=GoodTemplate(self.directory, self.writers),
+                good_overrides=GoodOverrides(self.directory, self.writers),
                 claims_file=ClaimsFile(self.directory),
-                guard_file=GuardFile(self.directory),
+                guard_file=GuardFile(self.directory, self.writers),
+                writers=self.writers,
                 renderer=IncrementalRenderer(self.renderer),
                 runtime=self.connect(self.haproxy, self.haproxy.runtime_socket),
                 installer=Installer(self.file, self.check, master, self.clock),

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
+from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -17,6 +17,7 @@ from rosterd.paths import override_files
 from rosterd.settings import Settings, keep_what_needs_restart, load
 from rosterd.settings.overrides import Overrides
 from rosterd.system.file_reader import FilesHang, read_within
+from rosterd.system.state_writer import StateWriters
 from rosterd.system.stored_json import StoredJson
 
 log = structlog.get_logger(__name__)
@@ -27,28 +28,24 @@ GOOD_OVERRIDES = "last-good.overrides.json"
 class GoodOverrides:
     """The overrides of the last settings that HAProxy was proven to run."""
 
-    def __init__(self, state_dir: Path) -> None:
-        self._file = StoredJson(state_dir / GOOD_OVERRIDES, _overrides_in)
-        self._kept: Overrides | None = None
-        self._error = ""
-
-    def read(self) -> Overrides | None:
-        """Return the copy; None if there is none. Raises OSError or ValueError if it cannot be used."""
-        return self._file.read()
+    def __init__(self, state_dir: Path, writers: StateWriters) -> None:
+        self._file = _stored_in(state_dir)
+        self._writer = writers.add(self._file.path, self._write, self._log_failure)
 
     async def keep(self, overrides: Overrides) -> None:
-        """Store proven overrides. A failure is logged, and the next call tries again."""
-        if overrides is self._kept or not override_files(os.environ):
-            return
-        files = {str(path): table for path, table in overrides.tables.items()}
-        try:
-            await asyncio.to_thread(self._file.write, {"files": files})
-        except (OSError, ValueError) as error:
-            if str(error) != self._error:
-                log.warning("settings.backup_failed", file=str(self._file.path), error=str(error))
-            self._error = str(error)
-        else:
-            self._kept, self._error = overrides, ""
+        """Store proven overrides."""
+        if override_files(os.environ):
+            await self._writer.save(overrides.tables)  # the writer compares its values, and all `Overrides` are equal
+
+    def _write(self, tables: Mapping[Path, Mapping[str, Any]]) -> None:
+        self._file.write({"files": {str(path): table for path, table in tables.items()}})
+
+    def _log_failure(self, error: Exception) -> None:
+        log.warning("settings.backup_failed", file=str(self._file.path), error=str(error))
+
+
+def _stored_in(state_dir: Path) -> StoredJson[Overrides]:
+    return StoredJson(state_dir / GOOD_OVERRIDES, _overrides_in)
 
 
 def _overrides_in(stored: Any) -> Overrides:  # noqa: ANN401  any JSON value
@@ -88,6 +85,6 @@ def _first_settings(settings_file: Path | None) -> FirstSettings:
 
 def _last_good(settings_file: Path | None, state_dir: Path) -> Settings | None:
     with contextlib.suppress(OSError, ValueError, SettingsError):  # `keep` reports a copy that cannot be read
-        if override_files(os.environ) and (kept := GoodOverrides(state_dir).read()):
+        if override_files(os.environ) and (kept := _stored_in(state_dir).read()):
             return load(settings_file, kept)
     return None

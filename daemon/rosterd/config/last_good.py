@@ -5,7 +5,6 @@ Earlier releases read the directory after a rollback. A file that is newer or da
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import json
 import re
@@ -22,6 +21,7 @@ from rosterd.config.template import Part, Template
 from rosterd.errors import SettingsError, StateDirUnreadable, TemplateError
 from rosterd.settings import Settings
 from rosterd.system.files import PRIVATE, read_regular, replace_file
+from rosterd.system.state_writer import StateWriters
 
 log = structlog.get_logger(__name__)
 
@@ -57,35 +57,17 @@ class GoodTemplate:
     with the user's lines, may be in one of them.
     """
 
-    def __init__(self, state_dir: Path) -> None:
+    def __init__(self, state_dir: Path, writers: StateWriters) -> None:
         self._path = state_dir / GOOD_TEMPLATE
-        self._kept: Template | None = None
-        self._error = ""
-
-    def read(self) -> Template | None:
-        """Return the template; None if there is none, or it cannot be read."""
-        try:
-            source, parts = _unbundled(read_regular(self._path), str(self._path))
-        except (OSError, ValueError):  # `keep` reports it
-            return None
-        return Template(str(self._path), source, parts)
+        self._writer = writers.add(self._path, self._write, self._log_failure)
 
     async def keep(self, template: Template) -> None:
         """Replace the kept template by a proven one. A failure is logged: HAProxy runs the template all the same."""
-        if template == self._kept:
-            return
-        try:
-            await asyncio.to_thread(self._write, _bundled(template).encode())
-        except (OSError, ValueError) as error:  # the next call tries again
-            if str(error) != self._error:
-                effect = f"{self._path}: the last good template cannot be kept: {error}"
-                log.warning("template.backup_failed", error=effect)
-            self._error = str(error)
-        else:
-            self._kept, self._error = template, ""
+        await self._writer.save(template)
 
-    def _write(self, content: bytes) -> None:
+    def _write(self, template: Template) -> None:
         """Replace the file in one step, unless it has this content. Raises ValueError if it is newer or damaged."""
+        content = _bundled(template).encode()
         try:
             present = read_regular(self._path)
         except OSError:
@@ -95,6 +77,19 @@ class GoodTemplate:
             return
         _unbundled(present or b"", "")
         replace_file(self._path, content)  # the template may have secrets and few readers, so the copy is private
+
+    def _log_failure(self, error: Exception) -> None:
+        log.warning("template.backup_failed", error=f"{self._path}: the last good template cannot be kept: {error}")
+
+
+def read_good_template(state_dir: Path) -> Template | None:
+    """Return the kept template; None if there is none, or it cannot be read."""
+    path = state_dir / GOOD_TEMPLATE
+    try:
+        source, parts = _unbundled(read_regular(path), str(path))
+    except (OSError, ValueError):  # `keep` reports it
+        return None
+    return Template(str(path), source, parts)
 
 
 def _bundled(template: Template) -> str:
@@ -132,7 +127,7 @@ async def first_rollout(
     the files reports what is wrong with it.
     """
     check_state_dir(settings.proxy.state_dir)
-    kept = GoodTemplate(settings.proxy.state_dir).read()
+    kept = read_good_template(settings.proxy.state_dir)
     good_settings = good_settings or settings
     is_unchanged = good_settings == settings and not text.error and text.template() == kept
     if kept is None or is_unchanged:

@@ -112,15 +112,16 @@ async def _run(settings_file: Path | None, first: FirstSettings, process: _Proce
         _log_start(settings_file, settings)
         addresses = LocalAddresses(reconciler.agent_listener.addresses_read)
         addresses.look()
-        listener, list_parts = member_listener(settings, reconciler)
+        listener, list_parts = member_listener(settings, reconciler, deps.writers)
         parts: tuple[Part, ...] = (
             *list_parts,
-            *serf_parts(settings, control),
+            *serf_parts(settings, control, deps.writers),
             *_runtime_relay(settings.proxy),
             addresses.run,
             *control.watchers,
             _traffic_recorder(settings.proxy, sources).run,
             partial(control.notifications.run, sources.problems),
+            deps.writers.run,
             flight_recorder.run,
             old_workers.run,
             partial(report_dropped, process.writer, metrics.log_lines_dropped),
@@ -129,7 +130,7 @@ async def _run(settings_file: Path | None, first: FirstSettings, process: _Proce
         alive = notify_alive(deps.notifier, reconciler)
         admin_server = admin.run(sources, control.is_haproxy_configured)
         tasks = [subscription(settings.serf, listener).run(), alive, admin_server, *map(kept_running, parts)]
-        await run_until_stopped(reconciler, tasks, stop)
+        await run_until_stopped(reconciler, tasks, deps.writers, stop)
         log.info("daemon.stopped")
 
 

@@ -16,6 +16,7 @@ import structlog
 from rosterd.reconcile.reconciler import Reconciler
 from rosterd.system.sd_notify import Notifier
 from rosterd.system.signals import RELOAD, RELOAD_IF_CHANGED
+from rosterd.system.state_writer import StateWriters
 
 log = structlog.get_logger(__name__)
 
@@ -80,9 +81,15 @@ STOP_WITHIN_S = 4.0
 PARTS_END_WITHIN_S = 1.0
 """How long the daemon waits for cancelled parts before it exits anyway."""
 
+LAST_WRITES_WITHIN_S = 2.0
+"""How long the daemon then waits for the state that is not stored yet."""
+
 
 async def run_until_stopped(
-    reconciler: Reconciler, parts_beside: Iterable[Coroutine[Any, Any, None]], stop: asyncio.Event
+    reconciler: Reconciler,
+    parts_beside: Iterable[Coroutine[Any, Any, None]],
+    writers: StateWriters,
+    stop: asyncio.Event,
 ) -> None:
     """Run the reconciler and the other parts. A part that ends by itself stops the daemon, which raises its error."""
     loop_task = asyncio.create_task(reconciler.run(stop), name="reconciler")
@@ -96,6 +103,8 @@ async def run_until_stopped(
             task.result()
     finally:
         await _end([*parts, stopped])
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(writers.retry(), LAST_WRITES_WITHIN_S)
 
 
 async def kept_running(part: Part) -> None:

@@ -22,6 +22,7 @@ from rosterd.serf.rpc import ask_balancers
 from rosterd.services.route_map import MAINTENANCE
 from rosterd.settings import Settings
 from rosterd.system.event_loop import next_time
+from rosterd.system.state_writer import StateWriters
 from rosterd.system.stored_json import StoredJson
 
 log = structlog.get_logger(__name__)
@@ -37,16 +38,12 @@ ATTEMPTS: Final = 3
 
 
 class Maintenance:
-    def __init__(self, settings: Settings, reconciler: Reconciler) -> None:
+    def __init__(self, settings: Settings, reconciler: Reconciler, writers: StateWriters) -> None:
         self._serf, self._reconciler = settings.serf, reconciler
         self._haproxy = HAProxySocket(settings.proxy.runtime_socket, HAPROXY_WITHIN_S)
         self._file = StoredJson(settings.proxy.state_dir / FILE, _switches_in)
-        self._switches = Switches()
-        self._writing = asyncio.Lock()
-        try:
-            self._switches = self._file.read() or Switches()
-        except (OSError, ValueError) as error:
-            self._note_file_error(error)
+        self._writer = writers.add(self._file.path, self._write, self._note_file_error)
+        self._switches = self._writer.load(self._file.read, Switches())
         reconciler.decider.in_maintenance = self._switches.services
 
     async def answer(self, payload: bytes) -> bytes:
@@ -88,12 +85,7 @@ class Maintenance:
             log.info("service.maintenance_switched", service=name, on=name in after.services)
         self._reconciler.decider.in_maintenance = after.services
         self._reconciler.wake("operator")
-        try:
-            async with self._writing:
-                fields = {"at": self._switches.version, "services": sorted(self._switches.services)}
-                await asyncio.to_thread(self._file.write, fields)
-        except (OSError, ValueError) as error:
-            self._note_file_error(error)
+        await self._writer.save(after)
 
     async def _state_of(self, name: str) -> str:
         """Ask HAProxy itself, so that a command succeeds only when clients see the change."""
@@ -109,6 +101,9 @@ class Maintenance:
         if f'key="{name}{MAINTENANCE}"' not in found:  # a lookup by prefix also finds a host that begins the name
             return query.SERVING
         return query.BY_KEY if service.maintenance else query.CLOSED
+
+    def _write(self, switches: Switches) -> None:
+        self._file.write({"at": switches.version, "services": sorted(switches.services)})
 
     def _note_file_error(self, error: Exception) -> None:
         effect = "after a restart, services are in maintenance only if another balancer says so"

@@ -15,6 +15,7 @@ from rosterd.reconcile.reconciler import Reconciler
 from rosterd.settings.notify import NotifySettings
 from rosterd.steering.error_watch import ErrorWatch
 from rosterd.system.event_loop import next_time
+from rosterd.system.state_writer import StateWriters
 
 if TYPE_CHECKING:
     from rosterd.admin.problem_watch import ProblemWatch
@@ -27,8 +28,11 @@ MAX_VERDICT_AGE_S: Final = 120.0
 
 
 class Notifications:
-    def __init__(self, reconciler: Reconciler, errors: ErrorWatch, referenced: FileTracker) -> None:
+    def __init__(
+        self, reconciler: Reconciler, errors: ErrorWatch, referenced: FileTracker, writers: StateWriters
+    ) -> None:
         self._reconciler, self._errors, self._referenced = reconciler, errors, referenced
+        self._writers = writers
         self._messenger: Messenger | None = None
 
     @property
@@ -54,7 +58,8 @@ class Notifications:
             is_working=lambda: self._is_working(problems),
         )
         proxy = self._reconciler.rollout.newest.settings.proxy
-        self._messenger = Messenger(balancer, Store(proxy.state_dir, proxy.runtime_socket.parent), time.monotonic)
+        store = Store(proxy.state_dir, proxy.runtime_socket.parent)
+        self._messenger = Messenger(balancer, store, self._writers, time.monotonic)
         await self._messenger.run()
 
     def _settings(self) -> NotifySettings:

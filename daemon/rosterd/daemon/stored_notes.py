@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections.abc import Mapping
 from ipaddress import ip_address
@@ -14,6 +13,7 @@ import structlog
 from rosterd.members.validation import NAME
 from rosterd.model import AdminState, ServerKey, port_name
 from rosterd.reconcile.manual_notes import ManualNote, ManualNotes
+from rosterd.system.state_writer import StateWriters
 from rosterd.system.stored_json import StoredJson
 
 log = structlog.get_logger(__name__)
@@ -27,31 +27,13 @@ _STATES: Final = {each.value: each for each in (AdminState.DRAIN, AdminState.MAI
 
 
 class StoredNotes:
-    """Restores the notes when it is built, and writes each change while it runs."""
+    """Restores the notes when it is built, and from then on writes each change."""
 
-    def __init__(self, state_dir: Path, notes: ManualNotes) -> None:
+    def __init__(self, state_dir: Path, notes: ManualNotes, writers: StateWriters) -> None:
         self._file = StoredJson(state_dir / FILE, _notes_in)
-        self._notes = notes
-        self._changed = asyncio.Event()
-        try:
-            notes.restore(self._file.read() or {})
-        except (OSError, ValueError) as error:
-            self._log_failure(error)
-        notes.on_change = self._changed.set
-
-    async def run(self) -> None:
-        writing: asyncio.Task[None] | None = None
-        try:
-            while True:
-                await self._changed.wait()
-                self._changed.clear()
-                writing = asyncio.create_task(asyncio.to_thread(self._write, self._notes.all))
-                await asyncio.shield(writing)
-        finally:
-            if writing is not None:
-                await asyncio.wait({writing})  # a thread cannot be cancelled
-            if self._changed.is_set():
-                self._write(self._notes.all)
+        writer = writers.add(self._file.path, self._write, self._log_failure)
+        notes.restore(writer.load(self._file.read, {}))
+        notes.on_change = lambda: writer.save_soon(notes.all)
 
     def _write(self, notes: Mapping[ServerKey, ManualNote]) -> None:
         rows = [
@@ -66,10 +48,7 @@ class StoredNotes:
             }
             for (service, name), note in notes.items()
         ]
-        try:
-            self._file.write({"servers": rows})
-        except (OSError, ValueError) as error:
-            self._log_failure(error)
+        self._file.write({"servers": rows})
 
     def _log_failure(self, error: Exception) -> None:
         effect = "a member that is away while the daemon restarts returns without its manual state"

@@ -87,6 +87,7 @@ from rosterd.steering.controller import LoopAccess, SteeringController
 from rosterd.steering.pending_check import why_pending_check_fails
 from rosterd.steering.trial_requests import TrialRequests
 from rosterd.system.sd_notify import Notifier
+from rosterd.system.state_writer import StateWriters
 from rosterd.telemetry.metrics import Metrics
 from rosterd.telemetry.trace import traces
 from rosterd_node.membership import SETTINGS as AGENT_SETTINGS
@@ -120,13 +121,15 @@ def build_dependencies(
     socket = HAProxySocket(proxy.master_socket, proxy.socket_timeout_s)
     master = Master(socket, proxy.reload_timeout_s, proxy.stderr_file)
     file = ConfigFile(proxy.config_file, proxy.state_dir)
-    referenced = FileTracker(Store(proxy.config_file, proxy.state_dir), ReferenceFinder(proxy, master).find)
+    writers = StateWriters()
+    referenced = FileTracker(Store(proxy.config_file, proxy.state_dir), ReferenceFinder(proxy, master).find, writers)
     return Dependencies(
         edits=edits,
-        good_template=GoodTemplate(proxy.state_dir),
-        good_overrides=GoodOverrides(proxy.state_dir),
-        guard_file=GuardFile(proxy.state_dir),
+        good_template=GoodTemplate(proxy.state_dir, writers),
+        good_overrides=GoodOverrides(proxy.state_dir, writers),
+        guard_file=GuardFile(proxy.state_dir, writers),
         claims_file=ClaimsFile(proxy.state_dir),
+        writers=writers,
         renderer=IncrementalRenderer(renderer),
         runtime=HAProxySocket(proxy.runtime_socket, proxy.socket_timeout_s),
         installer=Installer(file, Checker(proxy.binary, proxy.validate_timeout_s), master, clock, referenced),
@@ -158,7 +161,7 @@ def build_control(deps: Dependencies) -> Control:
     def balancers() -> Balancers:
         return balancers_of(state.membership.table, reconciler.decider.own_address)
 
-    steering = SteeringController(deps.edits.rollout, state, feed, loop)
+    steering = SteeringController(deps.edits.rollout, state, feed, loop, deps.writers)
     certificates = CertificateProvider(CertificateKeeper(deps.runtime, deps.clock, time.time), balancers)
     reconciler: Reconciler = Reconciler(deps, state, feed, steering, certificates)
     disks = DiskWatch(deps.edits.rollout.newest.settings.proxy)
@@ -175,7 +178,7 @@ def build_control(deps: Dependencies) -> Control:
         mounts=MountWatch(deps.edits, referenced),
         keepalived=KeepalivedWatch(),
         handover=HandoverWatch(rollout.newest.settings.proxy.config_file.parent),
-        notifications=Notifications(reconciler, steering.errors, referenced),
+        notifications=Notifications(reconciler, steering.errors, referenced, deps.writers),
         feed=feed,
         clock=deps.clock,
     )
@@ -301,11 +304,13 @@ BALANCERS_WITHIN_S = 2.0
 """Timeout of a query to the other balancers, which usually respond in tenths of a second."""
 
 
-def member_listener(settings: Settings, reconciler: Reconciler) -> tuple[SerfListener, tuple[Part, ...]]:
+def member_listener(
+    settings: Settings, reconciler: Reconciler, writers: StateWriters
+) -> tuple[SerfListener, tuple[Part, ...]]:
     """Return who takes the agent's members, and the part that adds the containers of Docker hosts, if any does."""
     if settings.hosts.keyring_file is None:
         return reconciler.agent_listener, ()
-    lists = HostLists(reconciler.agent_listener, settings.hosts.keyring_file, settings.hosts.lists_file)
+    lists = HostLists(reconciler.agent_listener, settings.hosts.keyring_file, settings.hosts.lists_file, writers)
     return lists, (lists.run,)
 
 
@@ -320,7 +325,7 @@ def subscription(serf: SerfSettings, listener: SerfListener) -> Subscription:
     )
 
 
-def serf_parts(settings: Settings, control: Control) -> Iterator[Part]:
+def serf_parts(settings: Settings, control: Control, writers: StateWriters) -> Iterator[Part]:
     """Yield the other parts that talk to the Serf agent, each with connections of its own."""
     serf, timing = settings.serf, _timing(settings.serf)
     auth_key, reconciler = serf.plain_auth_key, control.reconciler
@@ -358,14 +363,15 @@ def serf_parts(settings: Settings, control: Control) -> Iterator[Part]:
         interval_s=serf.seed_interval_s,
         warning_s=serf.missing_warning_s,
         state_dir=settings.proxy.state_dir,
+        writers=writers,
         latest=latest_snapshot,
         show=show_missing,
     )
     if settings.policy.stable_addresses:  # otherwise members are containers, whose addresses are soon reused
         yield missing.run
-    maintenance = Maintenance(settings, reconciler)
+    maintenance = Maintenance(settings, reconciler, writers)
     yield maintenance.run
-    yield StoredNotes(settings.proxy.state_dir, reconciler.haproxy.manual.notes).run
+    StoredNotes(settings.proxy.state_dir, reconciler.haproxy.manual.notes, writers)
     responder = partial(
         BalancerResponder,
         address=serf.host_port,

@@ -29,6 +29,7 @@ from rosterd.notify.wording import message_of
 from rosterd.settings.notify import NotifySettings
 from rosterd.system.event_loop import next_time
 from rosterd.system.file_reader import FileReader, FilesHang
+from rosterd.system.state_writer import StateWriters
 
 log = structlog.get_logger(__name__)
 
@@ -57,7 +58,9 @@ class BalancerAccess:
 
 
 class Messenger:
-    def __init__(self, balancer: BalancerAccess, store: Store, clock: Callable[[], float]) -> None:
+    def __init__(
+        self, balancer: BalancerAccess, store: Store, writers: StateWriters, clock: Callable[[], float]
+    ) -> None:
         self._balancer, self._store, self._clock = balancer, store, clock
         self._started_at = clock()
         self._known_name = ""
@@ -68,10 +71,8 @@ class Messenger:
         self._pending_due_at = 0.0
         self._outboxes: dict[str, Outbox] = {}
         self._sending: set[str] = set()
-        self._may_have_changed = asyncio.Event()
-        self._writer, self._saving = FileReader(), asyncio.Lock()
-        self._saved: Stored | None = None
-        self._save_error = ""
+        # With a deadline, so that a file system that hangs holds up no message.
+        self._writer = writers.add(store.path, store.write, _log_store_error, FileReader().run)
 
     @property
     def error(self) -> str:
@@ -84,14 +85,13 @@ class Messenger:
         await self._restore()
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._follow_receivers())
-            tasks.create_task(self._keep_stored())
             tasks.create_task(self._send_heartbeats())
             while True:
                 before = self._clock()
                 await self._tick()
                 self._observe(self._clock() - before)
                 self._start_deliveries(tasks)
-                self._may_have_changed.set()
+                self._writer.save_soon(self._to_store())
 
     async def _tick(self, every_s: float = TICK_S) -> None:
         now = self._clock()
@@ -148,7 +148,7 @@ class Messenger:
                 self._outboxes[receiver.id] = outbox.after_partial_success(batch, result.accepted_by)
             else:
                 self._outboxes[receiver.id] = outbox.after_success(batch)
-            await self._save()  # no restart repeats what the log calls sent
+            await self._writer.save(self._to_store())  # no restart repeats what the log calls sent
             if not result.error:
                 log.info("message.sent", receiver=receiver.place, title=message.title)
         self._sending.remove(receiver.id)
@@ -208,35 +208,18 @@ class Messenger:
         try:
             stored = await FileReader().run(self._store.read)
         except (OSError, ValueError, FilesHang) as error:
-            _log_store_error(str(error))
+            _log_store_error(error)
             return
         self._known_name = stored.balancer
         self._incidents = inherit(stored.announced, stored.pending, time.time())
         self._pending = stored.pending
         self._outboxes = dict(stored.outboxes)
 
-    async def _keep_stored(self) -> None:
-        while True:
-            await self._may_have_changed.wait()
-            self._may_have_changed.clear()
-            await self._save()
-
-    async def _save(self) -> None:
-        async with self._saving:
-            # Monotonic time means nothing after a reboot, so the next daemon tries at once.
-            outboxes = {key: replace(each, retry_at=0.0, backoff_s=0.0) for key, each in self._outboxes.items()}
-            stored = Stored(self._known_name, self._incidents.announced, outboxes, self._pending)
-            if stored == self._saved:
-                return
-            try:
-                await self._writer.run(partial(self._store.write, stored))
-            except (OSError, ValueError, FilesHang) as error:
-                if str(error) != self._save_error:
-                    _log_store_error(str(error))
-                self._saved, self._save_error = None, str(error)
-            else:
-                self._saved, self._save_error = stored, ""
+    def _to_store(self) -> Stored:
+        # Monotonic time means nothing after a reboot, so the next daemon tries at once.
+        outboxes = {key: replace(each, retry_at=0.0, backoff_s=0.0) for key, each in self._outboxes.items()}
+        return Stored(self._known_name, self._incidents.announced, outboxes, self._pending)
 
 
-def _log_store_error(error: str) -> None:
-    log.warning("messages.backup_failed", error=error, effect="messages are sent, but a restart may repeat one")
+def _log_store_error(error: Exception) -> None:
+    log.warning("messages.backup_failed", error=str(error), effect="messages are sent, but a restart may repeat one")

@@ -42,7 +42,8 @@ class Store:
     """Its methods block, and raise OSError or ValueError."""
 
     def __init__(self, state_dir: Path, runtime_dir: Path) -> None:
-        self._file = StoredJson(state_dir / "messages.json", _FORMAT.validate_python)
+        self.path = state_dir / "messages.json"
+        self._file = StoredJson(self.path, _FORMAT.validate_python)
         self._spare = StoredJson(runtime_dir / "messages.spare.json", _FORMAT.validate_python)
 
     def read(self) -> Stored:

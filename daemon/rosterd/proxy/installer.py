@@ -41,6 +41,7 @@ from rosterd.proxy.runtime_api.master import Processes, Version
 from rosterd.proxy.start_check import needs_of, try_new_listeners, try_paths_and_rights
 from rosterd.system.event_loop import in_thread
 from rosterd.system.file_reader import FileReader, FilesHang
+from rosterd.system.state_writer import StateWriters
 
 log = structlog.get_logger(__name__)
 
@@ -118,7 +119,7 @@ class Installer:
         referenced: FileTracker | None = None,
     ) -> None:
         self.file = file
-        self.referenced = referenced or FileTracker(Store(file.path, file.state_dir), _no_references)
+        self.referenced = referenced or FileTracker(Store(file.path, file.state_dir), _no_references, StateWriters())
         self.members: Container[ServerKey] = ()
         """An input: the members' servers in the next reload. The manual states of all others are kept by it."""
         self.lookups = NameLookups()

@@ -6,8 +6,7 @@ rejected. A candidate sees the same claims under its own settings, but only the 
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Literal
@@ -39,10 +38,9 @@ from rosterd.services.table import ServiceError, ServiceTable, Source, withholdi
 from rosterd.services.unused_tags import TagCheck, UnusedTags, warnings_by_tag
 from rosterd.settings.schema import effective_service
 from rosterd.system.event_loop import LongSteps
+from rosterd.system.state_writer import StateWriter, StateWriters
 
 log = structlog.get_logger(__name__)
-
-SAVE_AGAIN_S = 10.0
 
 
 @dataclass(slots=True)
@@ -113,7 +111,13 @@ def _without_unprotected(table: ServiceTable, tags: TagCheck, members: Table, se
 
 class Catalog:
     def __init__(
-        self, rollout: EditRollout, file: ClaimsFile, steering: TrafficSteering, steps: LongSteps, now: float
+        self,
+        rollout: EditRollout,
+        file: ClaimsFile,
+        writers: StateWriters,
+        steering: TrafficSteering,
+        steps: LongSteps,
+        clock: Callable[[], float],
     ) -> None:
         self._rollout, self._file, self._steering, self._steps = rollout, file, steering, steps
         self.unauthorized = frozenset[str]()
@@ -123,14 +127,12 @@ class Catalog:
         self._declarers = Declarers()
         self._settled: list[_Settled] = []
         self._errors: frozenset[ServiceError] = frozenset()
-        self._file_error, self._save_at = "", now
-        self.claims: Claims = {}
         self.unused_tags: UnusedTags = {}
-        try:
-            self.claims = self._file.read(now)
-        except (OSError, ValueError) as error:
-            self._note_file_error(error)
-        self._saved = self.claims
+        now = clock()
+        self._writer: StateWriter[Claims] = writers.add(
+            file.path, lambda claims: file.write(claims, clock()), self._note_file_error
+        )
+        self.claims = self._writer.load(partial(file.read, now), {})
         # The remembered services must exist before the servers that HAProxy runs in them are adopted.
         rollout.rebind(self._revisions(EMPTY, {}, now))
 
@@ -141,7 +143,7 @@ class Catalog:
         applied = self._settled[0]
         self._commit(applied)
         self._note_unused_tags(applied.tags.found, members)
-        await self._save(now)
+        await self._writer.save(self.claims)  # before HAProxy gets their routes, which it also does after a failure
         return applied.revision.table is not before
 
     def forget(self, name: str) -> Literal["forgotten", "in use", "unknown"]:
@@ -231,25 +233,9 @@ class Catalog:
         for each, names in warnings_by_tag(new, members).items():
             log.warning("tag.unused", tag=each.tag, members=list(names[:10]), reason=each.text)
 
-    async def _save(self, now: float) -> None:
-        """Write the claims before HAProxy gets their routes. If that fails, they are served all the same."""
-        if self.claims is self._saved or now < self._save_at:
-            return
-        claims = self.claims
-        try:
-            if claims != self._saved:
-                await asyncio.to_thread(self._file.write, claims, now)
-        except (OSError, ValueError) as error:
-            self._note_file_error(error)
-            self._save_at = now + SAVE_AGAIN_S
-        else:
-            self._saved, self._file_error = claims, ""
-
     def _note_file_error(self, error: Exception) -> None:
-        if str(error) != self._file_error:
-            effect = "after a restart, a route that two roles declare goes to the first by name"
-            log.warning("claims.backup_failed", error=f"{self._file.path}: {error}", effect=effect)
-        self._file_error = str(error)
+        effect = "after a restart, a route that two roles declare goes to the first by name"
+        log.warning("claims.backup_failed", error=f"{self._file.path}: {error}", effect=effect)
 
 
 def _server_of(member: Member, service: ServiceSettings) -> Server:

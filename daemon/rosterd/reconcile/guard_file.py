@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 from typing import Any, Final
 
 import structlog
 
 from rosterd.model import ServerKey
+from rosterd.system.state_writer import StateWriters
 from rosterd.system.stored_json import StoredJson
 
 log = structlog.get_logger(__name__)
@@ -17,27 +17,20 @@ FILE: Final = "guard.json"
 
 
 class GuardFile:
-    def __init__(self, state_dir: Path) -> None:
+    def __init__(self, state_dir: Path, writers: StateWriters) -> None:
         self._file = StoredJson(state_dir / FILE, _machines_in)
-        self._stored = frozenset[ServerKey]()
+        self._writer = writers.add(self._file.path, self._write, self._log_failure)
 
     def read(self) -> frozenset[ServerKey]:
-        try:
-            self._stored = self._file.read() or frozenset()
-        except (OSError, ValueError) as error:
-            self._log_failure(error)
-        return self._stored
+        return self._writer.load(self._file.read, frozenset())
 
     async def keep(self, written_off: frozenset[ServerKey]) -> None:
         """Write the machines if they have changed."""
-        if written_off == self._stored:
-            return
-        self._stored = written_off
+        await self._writer.save(written_off)
+
+    def _write(self, written_off: frozenset[ServerKey]) -> None:
         rows = [{"service": service, "member": name} for service, name in sorted(written_off)]
-        try:
-            await asyncio.to_thread(self._file.write, {"written_off": rows})
-        except (OSError, ValueError) as error:
-            self._log_failure(error)
+        self._file.write({"written_off": rows})
 
     def _log_failure(self, error: Exception) -> None:
         effect = "a restart of rosterd may end the isolation guard"

@@ -58,6 +58,7 @@ from rosterd.reconcile.weighting import Weighting
 from rosterd.services.removals import removed_services
 from rosterd.system.event_loop import LongSteps
 from rosterd.system.sd_notify import Notifier
+from rosterd.system.state_writer import StateWriters
 from rosterd.telemetry.trace import Word
 
 log = structlog.get_logger(__name__)
@@ -94,6 +95,7 @@ class Dependencies:
     good_overrides: GoodOverrides
     claims_file: ClaimsFile
     guard_file: GuardFile
+    writers: StateWriters
     renderer: IncrementalRenderer
     runtime: HAProxySocket
     installer: Installer
@@ -146,7 +148,7 @@ class Reconciler:
             clock=clock,
         )
         self.health = HealthHistory()
-        self.catalog = Catalog(rollout, deps.claims_file, steering, deps.steps, clock())
+        self.catalog = Catalog(rollout, deps.claims_file, deps.writers, steering, deps.steps, clock)
         self.heirs = HeirChecks(deps.own_check, self._may_reach, partial(self.wake, "poll"))
         self._guard = GuardMemory(deps.guard_file.read())
         self.decider = Decider(
@@ -174,7 +176,7 @@ class Reconciler:
             socket=deps.runtime, membership=membership, own_check=deps.own_check, changed=self._poll_at_once
         )
         self.first_checks = FirstChecks(deps.first_check, self.wakeup.set, clock)
-        self.unauthorized = UnauthorizedChecks(deps.runtime, rollout.newest.settings.proxy.state_dir)
+        self.unauthorized = UnauthorizedChecks(deps.runtime, rollout.newest.settings.proxy.state_dir, deps.writers)
         self.updater = RuntimeUpdater(deps.runtime, metrics)
         self.config_updater = ConfigUpdater(
             installer=deps.installer,

@@ -6,7 +6,6 @@ a check that only connects (`proxy.check_after_401`).
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from itertools import islice
@@ -22,6 +21,7 @@ from rosterd.proxy.runtime_api.stats import statuses_in
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.services.liveness import has_default_check
 from rosterd.services.servers import static_name
+from rosterd.system.state_writer import StateWriters
 from rosterd.system.stored_json import StoredJson
 
 log = structlog.get_logger(__name__)
@@ -44,7 +44,7 @@ def _names_in(fields: Any) -> frozenset[str]:  # noqa: ANN401  any JSON value
 
 
 class UnauthorizedChecks:
-    def __init__(self, socket: HAProxySocket, state_dir: Path) -> None:
+    def __init__(self, socket: HAProxySocket, state_dir: Path, writers: StateWriters) -> None:
         self._socket, self._file = socket, stored_in(state_dir)
         self._revision: ConfigRevision | None = None
         self._unread: dict[str, None] = {}
@@ -52,15 +52,11 @@ class UnauthorizedChecks:
         self._read: dict[str, None] = {}
         """The other services with the default check, the most recently read last."""
         self._round_at = 0.0
-        self.services = frozenset[str]()
-        try:
-            self.services = self._file.read() or frozenset()
-        except (OSError, ValueError) as error:
-            self._log_file_error(error)
+        self._writer = writers.add(self._file.path, self._write, self._log_file_error)
+        self.services = self._writer.load(self._file.read, frozenset())
 
     async def see(self, running: Running, revision: ConfigRevision, now: float) -> None:
         """Take a poll, and read the status of the checks that are due."""
-        before = self.services
         if revision is not self._revision:
             self._follow(revision)
         due = dict(islice(_one_server_each(self._unread, running, revision), MAX_QUERIES))
@@ -79,8 +75,7 @@ class UnauthorizedChecks:
                     "set check.path, or the label rosterd.check, to a path without a password"
                 )
                 log.warning("service.check_unauthorized", service=name, server=server, effect=effect)
-        if self.services != before:
-            await self._save()
+        await self._writer.save(self.services)
 
     def _follow(self, revision: ConfigRevision) -> None:
         """Forget the services that are gone or have a check of their own, and find those to watch."""
@@ -102,11 +97,8 @@ class UnauthorizedChecks:
                 return statuses_in(await self._socket.ask(query))
         return {}
 
-    async def _save(self) -> None:
-        try:
-            await asyncio.to_thread(self._file.write, {"services": sorted(self.services)})
-        except (OSError, ValueError) as error:
-            self._log_file_error(error)
+    def _write(self, services: frozenset[str]) -> None:
+        self._file.write({"services": sorted(services)})
 
     def _log_file_error(self, error: Exception) -> None:
         effect = "after a restart, health checks get 401 for a few seconds again"

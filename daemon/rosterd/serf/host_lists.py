@@ -32,12 +32,14 @@ from rosterd_node.hosts import list_client, listing, tls
 from rosterd_node.hosts.address_note import read_note
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
     from pathlib import Path
     from ssl import SSLContext
 
     from rosterd.errors import SerfError
     from rosterd.model import Snapshot
     from rosterd.serf.subscription import SerfListener
+    from rosterd.system.state_writer import StateWriters
 
 log = structlog.get_logger(__name__)
 
@@ -55,15 +57,16 @@ MAX_RETIRED: Final = 20 * listing.MAX_RETIRED
 class HostLists:
     """A `SerfListener` in front of another one."""
 
-    def __init__(self, listener: SerfListener, keyring_file: Path, lists_file: Path) -> None:
+    def __init__(self, listener: SerfListener, keyring_file: Path, lists_file: Path, writers: StateWriters) -> None:
         self._listener = listener
         self._keyring, self._file = Keyring(keyring_file), lists_file
+        self._writer = writers.add(lists_file, self._write, _log_unsaved)
         self._lists = dict(read_lists(lists_file))
         self._retired = dict.fromkeys(read_retired(lists_file))
         self._seen_at = dict.fromkeys(self._lists, time.monotonic())
         self._snapshot: Snapshot | None = None
         self._hosts: tuple[Host, ...] = ()
-        self._hosts_changed, self._lists_changed = asyncio.Event(), asyncio.Event()
+        self._hosts_changed = asyncio.Event()
         self._contexts: dict[str, SSLContext] = {}
         self._making_context = asyncio.Lock()
 
@@ -79,7 +82,7 @@ class HostLists:
         marked = with_superseded_marked(self._hosts, self._lists)
         if marked != self._lists:
             self._lists = marked
-            self._lists_changed.set()
+            self._save()
         self._hosts_changed.set()
         self._pass_on()
 
@@ -98,7 +101,6 @@ class HostLists:
         """Follow the hosts until cancelled."""
         polls: dict[Host, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._store_changes())
             while True:
                 self._hosts_changed.clear()
                 superseded = superseded_hosts(self._hosts, self._lists)
@@ -169,7 +171,7 @@ class HostLists:
         after = replace(after, problems=listing.problems_in(body), stopped=listing.roles_in(body, "stopped"))
         if has_learned or replace(after, departed=before.departed) != before:
             self._lists[host.key] = after
-            self._lists_changed.set()
+            self._save()
             self._pass_on()
 
     def _learn_retired(self, short_ids: tuple[str, ...]) -> bool:
@@ -180,18 +182,14 @@ class HostLists:
         self._lists = {key: host_list.retiring(self._retired) for key, host_list in self._lists.items()}
         return True
 
-    async def _store_changes(self) -> None:
-        problem = ""
-        while True:
-            await self._lists_changed.wait()
-            self._lists_changed.clear()
-            try:
-                await asyncio.to_thread(write_lists, self._file, dict(self._lists), tuple(self._retired))
-                problem = ""
-            except OSError as error:
-                if problem != str(error):
-                    effect = "commands such as `drain` do not see the changes of containers"
-                    log.warning("host_list.unsaved", error=str(error), effect=effect)
-                problem = str(error)
-                await asyncio.sleep(RETRY_S)
-                self._lists_changed.set()
+    def _save(self) -> None:
+        self._writer.save_soon((dict(self._lists), tuple(self._retired)))
+
+    def _write(self, stored: tuple[Mapping[str, HostList], tuple[str, ...]]) -> None:
+        lists, retired = stored
+        write_lists(self._file, lists, retired)
+
+
+def _log_unsaved(error: Exception) -> None:
+    effect = "commands such as `drain` do not see the changes of containers"
+    log.warning("host_list.unsaved", error=str(error), effect=effect)

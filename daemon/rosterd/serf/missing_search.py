@@ -13,7 +13,7 @@ import asyncio
 import time
 from dataclasses import asdict
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import structlog
 
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 
     from rosterd.model import Endpoint, Snapshot
     from rosterd.model.member import MissingNode
+    from rosterd.system.state_writer import StateWriters
 
 log = structlog.get_logger(__name__)
 
@@ -36,19 +37,25 @@ CONNECT_WITHIN_S: Final = 3.0
 JOIN_WITHIN_S: Final = 15.0
 
 
+class _Stored(NamedTuple):
+    machines: list[Machine]
+    restarted: frozenset[str]
+
+
 class MissingSearch:
     """Follows the snapshots of `latest`, and gives `show` the nodes for the status whenever they change.
 
     `join` has the local agent join an endpoint within some seconds.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913  keyword-only dependencies
         self,
         *,
         join: Callable[[str, float], Awaitable[int]],
         interval_s: float,
         warning_s: float,
         state_dir: Path,
+        writers: StateWriters,
         latest: Callable[[], Snapshot | None],
         show: Callable[[tuple[MissingNode, ...]], None],
     ) -> None:
@@ -61,22 +68,13 @@ class MissingSearch:
         self._restarted_file = restarted_file(state_dir)
         self._missing = MissingMachines()
         self._dialling: set[Endpoint] = set()
-        self._stored: list[Machine] = []
-        self._stored_restarted: frozenset[str] = frozenset()
         self._shown: tuple[MissingNode, ...] = ()
-        self._file_error = ""
-        self._storing = asyncio.Lock()
+        self._writer = writers.add(self._file.path, self._write, self._log_file_error)
 
     async def run(self) -> None:
         """Search until cancelled."""
-        try:
-            stored = await asyncio.to_thread(self._file.read)
-            self._stored = stored or []
-            restarted = await asyncio.to_thread(self._restarted_file.read)
-            self._stored_restarted = restarted or frozenset()
-        except (OSError, ValueError) as error:
-            self._log_file_error(error)
-        self._missing = MissingMachines(self._stored, self._stored_restarted)
+        stored = self._writer.load(self._read, _Stored([], frozenset()))
+        self._missing = MissingMachines(stored.machines, stored.restarted)
         async with asyncio.TaskGroup() as dials:
             while True:
                 if (snapshot := self._latest()) is not None:
@@ -134,23 +132,18 @@ class MissingSearch:
         self._show(shown)
 
     async def _store(self) -> None:
-        async with self._storing:
-            machines, restarted = list(self._missing.machines.values()), self._missing.restarted
-            if machines == self._stored and restarted == self._stored_restarted:
-                return
-            fields = {"machines": [_row_of(each) for each in machines], "restarted": sorted(restarted)}
-            try:
-                await asyncio.to_thread(self._file.write, fields)
-            except (OSError, ValueError) as error:
-                self._log_file_error(error)
-            else:
-                self._stored, self._stored_restarted, self._file_error = machines, restarted, ""
+        await self._writer.save(_Stored(list(self._missing.machines.values()), self._missing.restarted))
+
+    def _read(self) -> _Stored:
+        return _Stored(self._file.read() or [], self._restarted_file.read() or frozenset())
+
+    def _write(self, stored: _Stored) -> None:
+        rows = [_row_of(each) for each in stored.machines]
+        self._file.write({"machines": rows, "restarted": sorted(stored.restarted)})
 
     def _log_file_error(self, error: Exception) -> None:
-        if str(error) != self._file_error:
-            self._file_error = str(error)
-            effect = "a restart of rosterd forgets the missing nodes"
-            log.warning("missing_node.unsaved", file=str(self._file.path), error=str(error), effect=effect)
+        effect = "a restart of rosterd forgets the missing nodes"
+        log.warning("missing_node.unsaved", file=str(self._file.path), error=str(error), effect=effect)
 
 
 def machines_file(state_dir: Path) -> StoredJson[list[Machine]]:

@@ -29,6 +29,7 @@ from rosterd.serf.balancer_query import InvalidPayload
 from rosterd.services.spec import ServiceSettings
 from rosterd.services.steering import Steering
 from rosterd.steering import rollback_file
+from rosterd.system.state_writer import StateWriters
 from rosterd.system.stored_json import OF_DAMAGE
 
 log = structlog.get_logger(__name__)
@@ -57,8 +58,8 @@ class CanaryWatch:
         membership: Membership,
         served: Callable[[], ServersByBackend],
         changed: Callable[[], object],
+        writers: StateWriters,
     ) -> None:
-        self.rollbacks: Mapping[str, Rollback] = {}
         self._rollout, self._haproxy, self._membership = rollout, haproxy, membership
         self._served, self._changed = served, changed
         proxy = rollout.last_good_or_candidate.settings.proxy
@@ -67,11 +68,8 @@ class CanaryWatch:
         self._pairs: dict[str, Pairs] = {}
         self._responses = Responses()
         self._must_tell = asyncio.Event()
-        try:
-            self.rollbacks = self._file.read() or {}
-        except (OSError, ValueError) as error:
-            self._log_file_error(error)
-        self._saved: Mapping[str, Rollback] = self.rollbacks
+        self._writer = writers.add(self._file.path, self._write, self._log_file_error)
+        self.rollbacks = self._writer.load(self._file.read, {})
 
     def withheld(self, services: tuple[ServiceSettings, ...]) -> set[str]:
         """Return those of the configured services that get no requests now."""
@@ -97,7 +95,7 @@ class CanaryWatch:
         canaries = self._canaries()
         self._end_outdated(canaries)
         self._judge(canaries, reading)
-        await self._save()
+        await self._writer.save(self.rollbacks)
 
     async def tell(self, send: Callable[[bytes], Awaitable[object]]) -> None:
         """Keep sending each rollback to the other balancers."""
@@ -200,13 +198,8 @@ class CanaryWatch:
         self._must_tell.set()
         self._changed()
 
-    async def _save(self) -> None:
-        if self.rollbacks is not self._saved:
-            self._saved = self.rollbacks
-            try:
-                await asyncio.to_thread(self._file.write, rollback_file.fields_of(self._saved))
-            except (OSError, ValueError) as error:
-                self._log_file_error(error)
+    def _write(self, rollbacks: Mapping[str, Rollback]) -> None:
+        self._file.write(rollback_file.fields_of(rollbacks))
 
     def _log_file_error(self, error: Exception) -> None:
         effect = "after a restart, a canary that was rolled back gets requests until it is judged again"

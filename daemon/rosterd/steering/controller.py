@@ -19,6 +19,7 @@ from rosterd.steering.deploy_watch import Scene
 from rosterd.steering.deploys import Deploys, Surroundings
 from rosterd.steering.error_watch import ErrorWatch
 from rosterd.steering.release_watch import ReleaseWatches
+from rosterd.system.state_writer import StateWriters
 from rosterd.telemetry.trace import Word
 
 
@@ -37,14 +38,17 @@ class LoopAccess:
 class SteeringController:
     """Implements `TrafficSteering` of `reconcile/features`."""
 
-    def __init__(self, rollout: EditRollout, state: SharedState, feed: CounterFeed, loop: LoopAccess) -> None:
+    def __init__(
+        self, rollout: EditRollout, state: SharedState, feed: CounterFeed, loop: LoopAccess, writers: StateWriters
+    ) -> None:
         self._rollout, self._state, self._loop = rollout, state, loop
         state_dir = rollout.last_good_or_candidate.settings.proxy.state_dir
         wake_for_operator = partial(loop.wake, "operator")
         surroundings = Surroundings(self._scene, loop.running_map, wake_for_operator, loop.clock)
         self.errors = ErrorWatch()
-        self.canaries = CanaryWatch(rollout, state.haproxy, state.membership, loop.served, partial(loop.wake, "poll"))
-        self.deploys = Deploys(state_dir, feed, self.errors, surroundings)
+        wake_for_poll = partial(loop.wake, "poll")
+        self.canaries = CanaryWatch(rollout, state.haproxy, state.membership, loop.served, wake_for_poll, writers)
+        self.deploys = Deploys(state_dir, feed, self.errors, surroundings, writers)
         self.watches = ReleaseWatches(feed, loop.report, loop.running_map, wake_for_operator)
 
     def withheld_canaries(self, services: tuple[ServiceSettings, ...]) -> Collection[str]:

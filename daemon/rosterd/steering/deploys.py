@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -27,6 +26,7 @@ from rosterd.serf.server_use_query import refusal_of
 from rosterd.services.steering import NO_STEERING, Steering
 from rosterd.steering.deploy_watch import DeployWatch, Scene, containers_in, services_of
 from rosterd.steering.error_watch import ErrorWatch
+from rosterd.system.state_writer import StateWriters
 from rosterd.system.stored_json import StoredJson
 from rosterd_node import advice
 from rosterd_node.outgoing import find_outgoing
@@ -64,18 +64,16 @@ class Surroundings:
 
 
 class Deploys:
-    def __init__(self, state_dir: Path, feed: CounterFeed, errors: ErrorWatch, around: Surroundings) -> None:
+    def __init__(
+        self, state_dir: Path, feed: CounterFeed, errors: ErrorWatch, around: Surroundings, writers: StateWriters
+    ) -> None:
         self._feed, self._errors, self._around, self._clock = feed, errors, around, around.clock
         self._file = StoredJson(state_dir / FILE, self._watches_in)
-        self._writing = asyncio.Lock()
         self._watches: dict[str, DeployWatch] = {}
         self._told_abandoned: set[str] = set()
         self._history, self._history_due_at = History(), 0.0
-        try:
-            self._watches = self._file.read() or {}
-        except (OSError, ValueError) as error:
-            self._log_file_error(error)
-        self._saved = self._fields()
+        self._writer = writers.add(self._file.path, self._file.write, self._log_file_error)
+        self._writer.load(self._restore, self._fields())
 
     def get(self, switch_id: str) -> DeployWatch | None:
         return self._watches.get(switch_id)
@@ -121,7 +119,7 @@ class Deploys:
         answer = self._conflict(switch, scene) or self._accept(switch, scene)
         if isinstance(answer, Standing) and switch.awaits_requests and (watch := self._watches.get(switch.id)):
             answer = replace(answer, awaited=await _count_awaited(watch, scene))
-        await self._save()
+        await self._writer.save(self._fields())
         return deploy_query.answer_of(answer)
 
     def _conflict(self, switch: Switch, scene: Scene) -> Conflict | None:
@@ -234,7 +232,7 @@ class Deploys:
             self._watches = {key: each for key, each in self._watches.items() if key not in outdated}
             self._told_abandoned.difference_update(outdated)
             self._around.changed()
-        await self._save()
+        await self._writer.save(self._fields())
 
     def _note_silence(self, watch: DeployWatch, now: float) -> None:
         if (watch.switch.holds_requests or watch.is_unvisited) and now >= watch.heard_at + HOLD_S:
@@ -278,14 +276,10 @@ class Deploys:
             watches[switch.id].is_fallback_over = row.get("is_fallback_over") is True
         return watches
 
-    async def _save(self) -> None:
-        async with self._writing:
-            if (fields := self._fields()) != self._saved:
-                self._saved = fields
-                try:
-                    await asyncio.to_thread(self._file.write, fields)
-                except (OSError, ValueError) as error:
-                    self._log_file_error(error)
+    def _restore(self) -> dict[str, object]:
+        """Take the deploys of the file, and return their fields."""
+        self._watches = self._file.read() or {}
+        return self._fields()
 
     def _log_file_error(self, error: Exception) -> None:
         effect = f"after a restart, both versions of a deploy get requests until {advice.DEPLOY} speaks again"

@@ -15,6 +15,7 @@ from rosterd.config.template_types import Loops
 from rosterd.config.template_variables import SAMPLES, in_each_service, variables
 from rosterd.errors import TemplateError
 from rosterd.settings import ProxySettings, Settings
+from rosterd.system.state_writer import StateWriters
 from testbed.balancer import TEMPLATE
 from testbed.shipped import SHIPPED_SOURCE
 from tests.support.rendering import EXTENDS, block, compile_template, extending
@@ -92,7 +93,7 @@ async def started(directory, source, line_then):
     good = written(directory, extending(frontend="# mine")).template()
     then = [replace(part, source=part.source + line_then * (part.name == "rosterd:global")) for part in good.parts]
     kept = replace(good, parts=tuple(then))
-    await GoodTemplate(directory).keep(kept)
+    await GoodTemplate(directory, StateWriters()).keep(kept)
     with closing(Renderer()) as renderer:
         settings = Settings(proxy=ProxySettings(state_dir=directory))
         return good, kept, await first_rollout(settings, written(directory, source), renderer)

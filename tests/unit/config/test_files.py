@@ -10,10 +10,11 @@ import pytest
 from structlog.testing import capture_logs
 
 from rosterd.config.files import Sources
-from rosterd.config.last_good import GoodTemplate
+from rosterd.config.last_good import GoodTemplate, read_good_template
 from rosterd.config.template import MAX_SOURCE
 from rosterd.config.template_engine import compiled
 from rosterd.errors import SettingsError, TemplateError
+from rosterd.system.state_writer import StateWriters
 from tests.support.rendering import compile_template
 
 
@@ -80,9 +81,9 @@ def test_template_that_is_too_large_with_its_included_files_is_refused(sources: 
 
 def test_good_template_is_kept_for_the_next_start(sources: Sources, state_dir: Path) -> None:
     """Only one file is left in the state directory."""
-    assert GoodTemplate(state_dir).read() is None
-    asyncio.run(GoodTemplate(state_dir).keep(sources.template()))
-    good = GoodTemplate(state_dir).read()
+    assert read_good_template(state_dir) is None
+    asyncio.run(GoodTemplate(state_dir, StateWriters()).keep(sources.template()))
+    good = read_good_template(state_dir)
     assert good is not None
     assert good.source == "global\n"
     assert len(list(state_dir.iterdir())) == 1
@@ -90,22 +91,22 @@ def test_good_template_is_kept_for_the_next_start(sources: Sources, state_dir: P
 
 def test_kept_template_is_readable_by_the_daemon_only(sources: Sources, state_dir: Path) -> None:
     """The template may contain secrets. Wider permissions of a copy by an older version are removed."""
-    asyncio.run(GoodTemplate(state_dir).keep(sources.template()))
+    asyncio.run(GoodTemplate(state_dir, StateWriters()).keep(sources.template()))
     (kept,) = state_dir.iterdir()
     assert stat.S_IMODE(kept.stat().st_mode) == 0o600
     kept.chmod(0o644)
-    asyncio.run(GoodTemplate(state_dir).keep(sources.template()))
+    asyncio.run(GoodTemplate(state_dir, StateWriters()).keep(sources.template()))
     assert stat.S_IMODE(kept.stat().st_mode) == 0o600
 
 
 def test_equal_template_is_not_written_again(sources: Sources, state_dir: Path) -> None:
     """A new template replaces the file."""
-    asyncio.run(GoodTemplate(state_dir).keep(sources.template()))
+    asyncio.run(GoodTemplate(state_dir, StateWriters()).keep(sources.template()))
     (kept,) = state_dir.iterdir()
     before = kept.stat().st_ino
-    asyncio.run(GoodTemplate(state_dir).keep(sources.template()))
+    asyncio.run(GoodTemplate(state_dir, StateWriters()).keep(sources.template()))
     assert kept.stat().st_ino == before
-    asyncio.run(GoodTemplate(state_dir).keep(compile_template("defaults\n", "t.j2")))
+    asyncio.run(GoodTemplate(state_dir, StateWriters()).keep(compile_template("defaults\n", "t.j2")))
     assert kept.read_text(encoding="utf-8") == "defaults\n"
 
 
@@ -125,25 +126,25 @@ def test_damaged_or_newer_copy_is_reported_and_untouched(
     sources: Sources, state_dir: Path, content: bytes, cause: str
 ) -> None:
     """A new copy is kept once the file is removed."""
-    asyncio.run(GoodTemplate(state_dir).keep(sources.template()))
+    asyncio.run(GoodTemplate(state_dir, StateWriters()).keep(sources.template()))
     (kept,) = state_dir.iterdir()
     kept.write_bytes(content)
-    good = GoodTemplate(state_dir)
-    assert good.read() is None
+    good = GoodTemplate(state_dir, writers := StateWriters())
+    assert read_good_template(state_dir) is None
     with capture_logs() as logs:
         asyncio.run(good.keep(sources.template()))
     assert [cause in line["error"] for line in logs] == [True]
     assert kept.read_bytes() == content
     kept.unlink()
-    asyncio.run(good.keep(sources.template()))
-    assert good.read() == compile_template("global\n", str(kept))
+    asyncio.run(writers.retry())
+    assert read_good_template(state_dir) == compile_template("global\n", str(kept))
 
 
 def test_kept_template_that_looks_like_json_is_read_as_its_text(state_dir: Path) -> None:
     """A template with included files is kept as JSON."""
     for source in ("[]\n", '{"content": "mine", "template": "x", "parts": {}}'):
-        asyncio.run(GoodTemplate(state_dir).keep(compile_template(source, "t.j2")))
-        kept = GoodTemplate(state_dir).read()
+        asyncio.run(GoodTemplate(state_dir, StateWriters()).keep(compile_template(source, "t.j2")))
+        kept = read_good_template(state_dir)
         assert kept is not None
         assert kept.source == source
 
@@ -151,16 +152,16 @@ def test_kept_template_that_looks_like_json_is_read_as_its_text(state_dir: Path)
 def test_template_is_kept_once_the_state_directory_can_be_written(sources: Sources, state_dir: Path) -> None:
     """The log names the file once."""
     state_dir.rmdir()
-    good = GoodTemplate(state_dir)
+    good = GoodTemplate(state_dir, writers := StateWriters())
     with capture_logs() as logs:
         asyncio.run(good.keep(sources.template()))
-        asyncio.run(good.keep(sources.template()))
+        asyncio.run(writers.retry())
     (failed,) = logs
     assert failed["event"] == "template.backup_failed"
     assert failed["error"].startswith(f"{state_dir}/last-good.cfg.j2: the last good template cannot be kept: ")
     state_dir.mkdir()
-    asyncio.run(good.keep(sources.template()))
-    assert good.read() == sources.template()
+    asyncio.run(writers.retry())
+    assert read_good_template(state_dir) == sources.template()
 
 
 class TestIncludes:
@@ -210,14 +211,14 @@ class TestIncludes:
         part.write_text("a {{ structure }}", encoding="utf-8")
         sources.template_file.write_text("{% include 'a.j2' %}", encoding="utf-8")
         proven = sources.template()
-        asyncio.run(GoodTemplate(state_dir).keep(proven))
+        asyncio.run(GoodTemplate(state_dir, StateWriters()).keep(proven))
         part.write_text("{% if %}", encoding="utf-8")
-        good = GoodTemplate(state_dir).read()
+        good = read_good_template(state_dir)
         assert good == proven
         assert good is not None
         assert compiled(good).render(structure="s") == "a s"
         part.unlink()
-        assert GoodTemplate(state_dir).read() == proven
+        assert read_good_template(state_dir) == proven
 
     def test_edit_of_an_included_file_changes_the_template(self, sources: Sources) -> None:
         """The template's own text stays the same."""

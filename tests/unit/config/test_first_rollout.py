@@ -14,6 +14,7 @@ from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout
 from rosterd.config.template import Template
 from rosterd.settings import ProxySettings, Settings
+from rosterd.system.state_writer import StateWriters
 from testbed.shipped import SHIPPED_SOURCE
 
 GOOD = "description rosterd:{{ structure }}\n"
@@ -44,7 +45,7 @@ async def start(directory: Path, source: str, renderer: Renderer) -> EditRollout
     """Start with this text in the file `t.j2` and `GOOD` as the last good template."""
     (directory / "t.j2").write_text(source, encoding="utf-8")
     settings = Settings(proxy=ProxySettings(state_dir=directory))
-    await GoodTemplate(directory).keep(Template("of an earlier run", GOOD))
+    await GoodTemplate(directory, StateWriters()).keep(Template("of an earlier run", GOOD))
     return await first_rollout(settings, Sources(None, directory / "t.j2").template_files(), renderer)
 
 

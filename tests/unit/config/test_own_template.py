@@ -17,6 +17,7 @@ from rosterd.model import Backend, ServerText
 from rosterd.proxy.config_text.lines import config_lines
 from rosterd.proxy.config_text.node_comments import nodes_in
 from rosterd.settings import Settings
+from rosterd.system.state_writer import StateWriters
 from tests.support.rendering import EXTENDS, InProcessRenderer, blueprint_of, compile_template, desired_of
 
 BACKEND = """\
@@ -133,7 +134,7 @@ async def test_daemon_starts_from_the_last_good_settings_if_a_service_lacks_its_
     file.write_text(EXTENDS)
     good, bad = (Settings(services=each, proxy={"state_dir": tmp_path}) for each in ([WEB], [WEB, API]))
     text = template_within(Sources(None, file))
-    await GoodTemplate(tmp_path).keep(text.template())
+    await GoodTemplate(tmp_path, StateWriters()).keep(text.template())
     with closing(Renderer()) as renderer:
         assert (await first_rollout(bad, text, renderer, good)).newest.settings == good
         with pytest.raises(SettingsError):

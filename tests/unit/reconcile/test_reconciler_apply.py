@@ -11,7 +11,7 @@ import pytest
 from structlog.testing import capture_logs
 from structlog.typing import EventDict
 
-from rosterd.config.last_good import GoodTemplate
+from rosterd.config.last_good import read_good_template
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Reload, Runtime
 from rosterd.reconcile.state import GONE_AFTER_S, UNRESPONSIVE_AFTER_S
@@ -40,13 +40,12 @@ def named(logs: list[EventDict], event: str) -> list[EventDict]:
 
 async def test_proven_template_is_kept_for_a_daemon_that_starts_with_a_broken_one(loop: Loop) -> None:
     """An edit replaces the kept template once HAProxy runs the edit."""
-    good = GoodTemplate(loop.directory)
-    kept = [good.read()]
+    kept = [read_good_template(loop.directory)]
     loop.rollout.propose(EDITED)
     await loop.turns(1)
-    kept.append(good.read())
+    kept.append(read_good_template(loop.directory))
     await loop.turns(2, step_s=1.0)
-    kept.append(good.read())
+    kept.append(read_good_template(loop.directory))
     assert kept == [loop.blueprint.template, loop.blueprint.template, EDITED.template]
 
 

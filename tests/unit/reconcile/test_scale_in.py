@@ -7,6 +7,7 @@ from structlog.testing import capture_logs
 
 from rosterd.policy.guard_memory import GuardMemory
 from rosterd.reconcile.guard_file import FILE, GuardFile
+from rosterd.system.state_writer import StateWriters
 from tests.simulation.laws import serving
 from tests.simulation.manner import Manner
 from tests.simulation.world import Node, World, record_of, world
@@ -197,7 +198,7 @@ async def test_guard_ends_when_only_servers_with_a_manual_state_are_left(fleet, 
 def test_damaged_file_is_reported(tmp_path):
     (tmp_path / FILE).write_text('{"version": 1, "written_off": [7]}')
     with capture_logs() as logs:
-        assert not GuardFile(tmp_path).read()
+        assert not GuardFile(tmp_path, StateWriters()).read()
     assert [line["event"] for line in logs] == ["guard.backup_failed"]
 
 

@@ -8,6 +8,7 @@ import pytest
 from rosterd.config.good_overrides import GOOD_OVERRIDES, GoodOverrides, first_settings
 from rosterd.errors import SettingsError
 from rosterd.settings import load
+from rosterd.system.state_writer import StateWriters
 
 
 @pytest.fixture
@@ -53,7 +54,7 @@ def test_missing_folder_and_dangling_link_are_errors(files, monkeypatch):
 def test_last_good_settings_have_the_new_values_of_keys_that_need_a_restart(files):
     base, first, _ = files
     first.write_text("[proxy]\nretries = 2\n")
-    asyncio.run(GoodOverrides(base.parent).keep(load(base).overrides))
+    asyncio.run(GoodOverrides(base.parent, StateWriters()).keep(load(base).overrides))
     first.write_text('[proxy]\nretries = 3\n[log]\nlevel = "debug"\n')
     found = first_settings(base)
     assert (found.newest.proxy.retries, found.last_good.proxy.retries, found.last_good.log.level) == (3, 2, "debug")
@@ -63,7 +64,7 @@ def test_last_good_settings_have_the_new_values_of_keys_that_need_a_restart(file
 def test_newer_or_damaged_copy_is_neither_used_nor_replaced(files, copy):
     base, first, _ = files
     (base.parent / GOOD_OVERRIDES).write_text(copy)
-    asyncio.run(GoodOverrides(base.parent).keep(load(base).overrides))
+    asyncio.run(GoodOverrides(base.parent, StateWriters()).keep(load(base).overrides))
     assert (base.parent / GOOD_OVERRIDES).read_text() == copy
     first.write_text("[proxy\n")
     with pytest.raises(SettingsError, match="is not TOML"):

@@ -14,6 +14,7 @@ from rosterd.settings import ProxySettings
 from rosterd.steering.deploy_watch import Scene
 from rosterd.steering.deploys import FILE, Deploys, Surroundings
 from rosterd.steering.error_watch import ErrorWatch
+from rosterd.system.state_writer import StateWriters
 from testbed.members import record
 from tests.support.explained import report
 
@@ -25,7 +26,7 @@ class Balancer:
 
     def start(self):
         around = Surroundings(lambda: self.scene, dict, lambda: None, lambda: self.now)
-        self.deploys = Deploys(self.folder, CounterFeed(None, None, around.clock), ErrorWatch(), around)
+        self.deploys = Deploys(self.folder, CounterFeed(None, None, around.clock), ErrorWatch(), around, StateWriters())
 
     def start_empty(self):
         (self.folder / FILE).unlink()

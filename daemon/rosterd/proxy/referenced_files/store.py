@@ -39,7 +39,8 @@ class Store:
     def __init__(self, config_file: Path, state_dir: Path) -> None:
         self._config_file = config_file.resolve()
         self._folder = self._config_file.with_name(self._config_file.name + COPIES_SUFFIX)
-        self._record = StoredJson(state_dir / RECORD, _record_in)
+        self.record_path = state_dir / RECORD
+        self._record = StoredJson(self.record_path, _record_in)
 
     def copy_path(self, name: str, digest: str) -> Path:
         name_digest = blake2b(name.encode(errors="surrogateescape"), digest_size=4).hexdigest()

@@ -28,6 +28,7 @@ from rosterd.proxy.referenced_files.versions import ABSENT, Readers, Version, is
 from rosterd.system.file_reader import FilesHang
 from rosterd.system.files import Stamp
 from rosterd.system.settling import QUIET_S
+from rosterd.system.state_writer import StateWriters
 
 log = structlog.get_logger(__name__)
 
@@ -49,7 +50,9 @@ class Rejection:
 class FileTracker:
     """All mappings are by the names that the configuration has for the files."""
 
-    def __init__(self, store: Store, find: FindReferences, readers: Readers | None = None) -> None:
+    def __init__(
+        self, store: Store, find: FindReferences, writers: StateWriters, readers: Readers | None = None
+    ) -> None:
         self.is_watching = False
         self.references: Mapping[str, Reference] = {}
         """The files of the configuration file."""
@@ -75,12 +78,11 @@ class FileTracker:
         self._worker = 0
         self._examined: set[str] = set()
         """The files for which it is settled whether the worker's content is known."""
-        self._store_error = ""
-        self._record = Record()
-        try:
-            self._record = store.read_record()
-        except (OSError, ValueError) as error:
-            self._log_store_error(error)
+        self._uncopied: set[str] = set()
+        """The files whose copy has failed. Their next read, as before a reload, tries again."""
+        self._copy_error = ""
+        self._writer = writers.add(store.record_path, store.write_record, _log_store_error)
+        self._record = self._writer.load(store.read_record, Record())
 
     # --- what is on disk -------------------------------------------------------------------------------------------
 
@@ -144,14 +146,18 @@ class FileTracker:
 
         def read_if_changed() -> Version | None:
             is_same = known is not None and not known.obstacle and known.stamp == state_of(reference).stamp
-            return known if is_same else read_version(reference, known, keep)
+            return known if is_same and name not in self._uncopied else read_version(reference, known, keep)
 
         try:
             version = await self.readers.run(name, read_if_changed)
         except FilesHang as error:
             version = Version(obstacle=str(error))
+        if errors:
+            self._uncopied.add(name)
+        elif version is not None:
+            self._uncopied.discard(name)
         for each in errors:
-            self._log_store_error(each)
+            self._log_copy_error(each)
         return version
 
     async def read_all(self) -> None:
@@ -179,7 +185,7 @@ class FileTracker:
             try:
                 await self.readers.run("", remove_others)
             except FilesHang as error:
-                self._log_store_error(error)
+                self._log_copy_error(error)
 
     # --- what the worker has ---------------------------------------------------------------------------------------
 
@@ -288,10 +294,7 @@ class FileTracker:
         self._record = record = Record(pid, time.time(), loaded, {**good, **loaded})
         if not (record.good or before.good) or replace(record, at=before.at) == before:
             return
-        try:
-            await asyncio.to_thread(self._store.write_record, record)
-        except (OSError, ValueError) as error:
-            self._log_store_error(error)
+        await self._writer.save(record)
 
     # --- files that HAProxy rejects --------------------------------------------------------------------------------
 
@@ -381,11 +384,15 @@ class FileTracker:
             log.info("file.accepted", file=name)
         self.rejections = rejections
 
-    def _log_store_error(self, error: Exception) -> None:
-        if str(error) != self._store_error:
-            effect = "if HAProxy rejects a file, it may not reload or restart until that file is corrected"
-            log.warning("file.backup_failed", error=str(error), effect=effect)
-        self._store_error = str(error)
+    def _log_copy_error(self, error: Exception) -> None:
+        if str(error) != self._copy_error:
+            _log_store_error(error)
+        self._copy_error = str(error)
+
+
+def _log_store_error(error: Exception) -> None:
+    effect = "if HAProxy rejects a file, it may not reload or restart until that file is corrected"
+    log.warning("file.backup_failed", error=str(error), effect=effect)
 
 
 def _named_in(error: str, names: Iterable[str]) -> list[str]:

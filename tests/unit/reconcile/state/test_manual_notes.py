@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import replace
 from ipaddress import IPv4Address
 
@@ -25,6 +24,7 @@ from rosterd.model import (
 )
 from rosterd.reconcile.manual_notes import MAX_AWAY, ManualNote, ManualNotes
 from rosterd.reconcile.planning.diff import PlanningContext, compare
+from rosterd.system.state_writer import StateWriters
 from testbed.members import record, table_of
 from tests.support.loop import SETTINGS, loop_beside_haproxy
 
@@ -134,24 +134,20 @@ def test_agent_check_of_a_new_worker_is_disabled_during_a_manual_state(state):
 
 async def test_last_change_is_stored_when_the_daemon_stops(tmp_path):
     notes, restored = ManualNotes(), ManualNotes()
-    running = asyncio.create_task(StoredNotes(tmp_path, notes).run())
-    await asyncio.sleep(0)
+    StoredNotes(tmp_path, notes, writers := StateWriters())
     notes.add(WEB, DRAIN, LEFT)
-    running.cancel()
-    await asyncio.wait({running})
-    StoredNotes(tmp_path, restored)
+    await writers.retry()
+    StoredNotes(tmp_path, restored, StateWriters())
     assert restored.all == {WEB: ManualNote(DRAIN, ADDRESS, "one", is_pending=True)}
 
 
 async def test_time_of_the_return_outlasts_the_daemon(tmp_path):
     notes, restored = ManualNotes(), ManualNotes()
-    running = asyncio.create_task(StoredNotes(tmp_path, notes).run())
-    await asyncio.sleep(0)
+    StoredNotes(tmp_path, notes, writers := StateWriters())
     for time_of_day, (lines, table) in enumerate([(SERVED, ALIVE), (NOT_SERVED, LEFT), (SERVED, ALIVE)]):
         notes.follow({WEB: MAINT}, lines, table, time_of_day)
-    running.cancel()
-    await asyncio.wait({running})
-    StoredNotes(tmp_path, restored)
+    await writers.retry()
+    StoredNotes(tmp_path, restored, StateWriters())
     restored.follow({}, NOT_SERVED, table_of(), 8.0)
     restored.follow({WEB: MAINT}, SERVED, ALIVE, 9.0)
     assert restored.returned(SERVED)[WEB].returned_at == 2
@@ -177,12 +173,12 @@ def test_state_outlasts_a_return_only_if_its_member_was_gone(meanwhile, state, h
 def test_damaged_file_is_logged(tmp_path):
     (tmp_path / FILE).write_text('{"version": 1, "servers": [{"server": "web1", "state": "up"}]}')
     with capture_logs() as logs:
-        StoredNotes(tmp_path, ManualNotes())
+        StoredNotes(tmp_path, ManualNotes(), StateWriters())
     assert [line["event"] for line in logs] == ["manual_states.backup_failed"]
 
 
 def test_port_that_an_older_release_has_stored_in_the_name_is_read(tmp_path):
     row = '{"service": "nodes", "server": "web1:3002", "node": "web1:3002", "address": "10.0.0.1", "state": "drain"}'
     (tmp_path / FILE).write_text(f'{{"version": 1, "servers": [{row}]}}')
-    StoredNotes(tmp_path, notes := ManualNotes())
+    StoredNotes(tmp_path, notes := ManualNotes(), StateWriters())
     assert notes.all["nodes", "web1:3002"].state is DRAIN
