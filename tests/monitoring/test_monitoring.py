@@ -26,6 +26,19 @@ MONITORING = DOCS / "monitoring"
 RULES = (MONITORING / "rules.yml").read_text(encoding="utf-8")
 METRIC = re.compile(r"\b(?:rosterd|haproxy|process)_[a-z0-9_]+\b")
 PARTS = ("_bucket", "_count", "_sum")
+OWN_FILE = """
+global
+defaults
+    mode http
+    timeout connect 5s
+    timeout client 5s
+    timeout server 5s
+listen nodes
+    bind {{ proxy.http_bind }}
+{% for server in services["nodes"].servers %}
+    {{ server.line }} check
+{% endfor %}
+"""
 
 
 def promtool(*arguments: str, stdin: bytes = b"", at: Path = MONITORING) -> str:
@@ -165,6 +178,18 @@ def haproxys(balancer: Balancer) -> bytes:
     with urllib.request.urlopen(f"http://{balancer.settings['proxy']['stats_bind']}/metrics", timeout=5) as answer:
         text: bytes = answer.read()
     return text
+
+
+def test_lines_of_the_page_give_an_own_file_the_metrics_of_the_dashboard(tmp_path: Path) -> None:
+    (lines,) = (each.text for each in Page(MONITORING / "README.md").blocks if each.anchor == "your-own-haproxycfg")
+    assert re.search(r"bind (\S+)", lines)[1] in (MONITORING / "prometheus.yml").read_text(encoding="utf-8")
+    with Balancer(tmp_path) as balancer:
+        balancer.edit_template(f"{OWN_FILE}{lines}\n".replace("127.0.0.1", balancer.address))
+        balancer.start()
+        balancer.wait_served(balancer.add_web())
+        asked = {name for panel in PANELS for ask in panel.asks.values() for name in METRIC.findall(ask)}
+        of_haproxy = {name for name in asked if name.startswith("haproxy_")}
+        assert set() < of_haproxy <= names(haproxys(balancer))
 
 
 # --- the rules --------------------------------------------------------------------------------------------------
