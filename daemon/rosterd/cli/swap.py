@@ -31,6 +31,8 @@ FILE_FOLLOWS_S: Final = 5.0
 
 POLL_S: Final = 0.1
 
+_OF_MASTER: Final = ("HAPROXY_MWORKER", "HAPROXY_PROCESSES", "HAPROXY_STARTUPLOGS", "NOTIFY_SOCKET")
+
 
 @dataclass(frozen=True, slots=True)
 class Swap:
@@ -101,7 +103,9 @@ def require_way_back(old: psutil.Process) -> None:
     files = [word for pair in pairwise(words) if pair[0] == "-f" for word in pair]
     peer = [word for pair in pairwise(words) if pair[0] == "-L" for word in pair]
     command = [words[0], "-c", *files, *peer]
-    done = subprocess.run(command, env=old.environ(), cwd="/", capture_output=True, text=True, check=False)  # noqa: S603
+    # A master that has executed itself again has variables such as HAPROXY_MWORKER_WAIT_ONLY, with which -c fails.
+    environ = {name: value for name, value in old.environ().items() if not name.startswith(_OF_MASTER)}
+    done = subprocess.run(command, env=environ, cwd="/", capture_output=True, text=True, check=False)  # noqa: S603
     if done.returncode != 0:
         raise SetupRefused(
             f"your HAProxy could not start again if the new one failed: correct what `{' '.join(command)}` reports"
