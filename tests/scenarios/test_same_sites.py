@@ -13,6 +13,7 @@ from dataclasses import replace
 
 import pytest
 
+from rosterd.proxy.runtime_api.servers_state import SHOW_SERVERS, parse_servers_state
 from testbed.haproxy_process import HAProxyProcess
 from testbed.polling import until
 from tests.support.fake_cluster import balancer_of, cluster, member, web_servers
@@ -31,8 +32,8 @@ ROLES = ("shop", "blog", "api")
 ELSEWHERE = "10.0.0.0/8"
 """A service that allows only this network refuses the test's requests."""
 
-ECHO = """{% extends "rosterd:shipped" %}{% block backend %}
-    http-request return status 200 hdr echo "%[be_name] %[pathq]"
+ECHO = """{% extends "rosterd:shipped" %}{% block frontend %}
+    http-after-response set-header service %[be_name]
 {% endblock %}"""
 SETTINGS = {
     "proxy": {"last_server_grace_s": 0, "unrouted": "not_found"},
@@ -115,18 +116,18 @@ class History:
         return self._announce(replace(gone, status=self.chance.choice(("left", "failed"))))
 
     def edit(self):
-        """The daemon may reject it, and goes on with its last good settings then."""
+        """Change blocks or services; both after an edit that is rejected, which would hold up all later ones."""
         daemon, mark = self.balancer.daemon, self.balancer.daemon.mark()
-        key, values = self.chance.choice((("declared", random_blocks), ("services", random_services)))
-        before, after = self.balancer.settings[key], values(self.chance)
-        if after != before:
-            self.balancer.settings[key] = after
-            self.balancer.write_settings()
+        edit = {"declared": random_blocks(self.chance), "services": random_services(self.chance)}
+        key = self.chance.choice(sorted(edit))
+        is_rejected = bool(daemon.status()["blueprint"]["error"])
+        before = self.balancer.settings
+        self.balancer.settings = before | (edit if is_rejected else {key: edit[key]})
+        self.balancer.write_settings()
+        if self.balancer.settings != before and not is_rejected:  # the same error is logged only once
             events = "config.candidate_loaded", "config.candidate_rejected"
-            self.balancer.until(
-                lambda: any(daemon.events(each, mark) for each in events), "the daemon to read the edit"
-            )
-        return after
+            self.balancer.until(lambda: any(daemon.events(each, mark) for each in events), "the edit to be read")
+        return {each: self.balancer.settings[each] for each in edit}
 
     def forget(self):
         return self._command("forget", self.chance.choice(ROLES))
@@ -163,15 +164,18 @@ class History:
 
 
 def routing_of(haproxy, built):
-    """Return what becomes of each request; also the entries of the map, of which some show in no response."""
+    """Return what becomes of each request; also the servers and the map, of which some show in no response."""
     found = {}
     with closing(http.client.HTTPConnection(haproxy.address, haproxy.port, timeout=30)) as connection:
         for name in ("own.org", *REQUESTED_NAMES):
             for path in REQUESTED_PATHS:
                 connection.request("GET", path, headers={"Host": name})
                 response = connection.getresponse()
-                response.read()
-                found[name + path] = response.status, response.getheader("echo"), response.getheader("location")
+                forwarded = response.read().partition(b"\r\n")[0]
+                headers = response.getheader("service"), response.getheader("location")
+                found[name + path] = response.status, *headers, forwarded
+    for service, servers in parse_servers_state(haproxy.ask(SHOW_SERVERS)).items():
+        found |= {f"server {service}/{name}": each.serves for name, each in servers.items()}
     for line in haproxy.ask(f"show map {built.config}.hosts").strip().splitlines():
         _, key, value = line.split(" ", 2)
         found.setdefault(f"entry {key}", []).append(value)
