@@ -8,9 +8,11 @@ from dataclasses import dataclass, field
 from rosterd.certificates.acme.schedule import Schedule
 from rosterd.certificates.changes import CertificateFile
 from rosterd.config.listeners import Listeners
+from rosterd.config.service_facts import assumed_facts
 from rosterd.members.flap_damping import Penalties
 from rosterd.members.table import Table
 from rosterd.model import Action, Address, Endpoint, Member, Running, RunningServer, ServerKey
+from rosterd.model.backend_facts import BackendFacts
 from rosterd.model.changed_files import ChangedFile, RequestedReloads
 from rosterd.model.fingerprint import Generation
 from rosterd.model.member import BlockedUdp, HostProblem, MissingNode
@@ -22,14 +24,14 @@ from rosterd.reconcile.planning.planner import Planned
 from rosterd.reconcile.state import LastReload
 from rosterd.releases.canary import Rollback
 from rosterd.releases.standing import Progress
-from rosterd.services.canaries import stand_ins
+from rosterd.services.canaries import stand_ins, with_main_host
 from rosterd.services.claims import Claims
 from rosterd.services.removals import removed_services
 from rosterd.services.routes import Unrouted
 from rosterd.services.table import ServiceTable
 from rosterd.services.unused_tags import UnusedTags
 from rosterd.settings import PolicySettings, ServiceSettings, TlsSettings
-from rosterd.settings.schema import PendingRestart
+from rosterd.settings.schema import PendingRestart, effective_check
 from rosterd.system.mounts import StaleMount
 from rosterd.weights.effective import Weights
 from rosterd_node.endpoints import port_of
@@ -94,6 +96,7 @@ class Report:
     reloads_failed: int
     last_reload: LastReload | None
     tls: TlsSettings = field(default_factory=TlsSettings)
+    facts: Mapping[str, BackendFacts] = field(default_factory=dict)
     acme: Schedule | None = None
     unrouted: Unrouted = None
     uses_routes: bool = True
@@ -140,6 +143,17 @@ class Report:
     def age_s(self, since: float) -> float:
         """Return the time since a moment, to the millisecond; negative for one to come."""
         return round(self.now - since, 3)
+
+    def facts_of(self, service: ServiceSettings) -> BackendFacts:
+        """Return what HAProxy does in a service; what its settings say, if the report has no facts about it."""
+        if (facts := self.facts.get(service.name)) is not None:
+            return facts
+        check = effective_check(with_main_host(service, self.services), 0.0)
+        return assumed_facts(service.with_keys({"check": check}))
+
+    def check_interval_s(self, service: ServiceSettings) -> float:
+        """Return the interval between two health checks of a server that is up."""
+        return self.facts_of(service).check.interval_s * self.check_interval_factors.get(service.name, 1)
 
     def why_down(self, service: str, server: RunningServer) -> str:
         if (service, server.name) in self.overloaded:

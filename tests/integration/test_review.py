@@ -196,8 +196,13 @@ def test_sticky_is_not_ignored_by_a_file_with_its_own_cookie(warnings):
     assert [line for line in found if "reload" not in line] == []
 
 
-def test_sessions_may_be_shut_down_without_sticky(warnings):
-    assert [line for line in warnings(BACKEND="cookie S insert", OPTIONS=CUTTING) if "reload" not in line] == []
+def test_shutting_down_sessions_costs_only_a_leave_without_sticky(warnings):
+    (found,) = (line for line in warnings(BACKEND="cookie S insert", OPTIONS=CUTTING) if "reload" not in line)
+    assert found.endswith("[leave-fails-requests]")
+
+
+def test_sessions_may_be_shut_down_where_no_client_sticks(warnings):
+    assert warnings(OPTIONS="on-marked-down shutdown-sessions") == []
 
 
 def test_advice_for_a_hash_fits_the_version_and_ends_the_warning(warnings):

@@ -16,24 +16,8 @@ from testbed.balancer import Balancer
 from testbed.haproxy_process import version_under_test
 from tests.support.certificate import Certificate
 from tests.support.mounting import with_mounts
+from tests.support.own_file import HEAD, backend
 from tests.support.rendering import extending
-
-HEAD = """\
-defaults
-    mode http
-    timeout connect 5s
-    timeout client 5s
-    timeout server 5s
-frontend www
-    bind {{ proxy.http_bind }}
-    default_backend nodes
-"""
-
-
-def backend(name, *lines, options=""):
-    loop = f"{{% for server in services.{name}.servers %}}\n{{{{ server.line }}}} {options}\n{{% endfor %}}\n"
-    return "\n".join((f"backend {name}", *lines, loop))
-
 
 PLAIN = HEAD + backend("nodes")
 
@@ -42,6 +26,7 @@ OF_SERVERS = {
     *("server-host-name", "tag-without-default", "missing-cookie", "drain-cuts-requests", "unstable-hash"),
     *("join-reloads", "no-connection-reuse"),
 }
+OF_FACTS = {"leave-fails-requests", "static-weights", "contradicted-setting"}
 OF_OTHER_LINES = {
     *("cannot-start", "missing-address", "lost-log", "own-state-file", "own-description", "json-log-replaced"),
     *("ignored-line", "haproxy-warning", "join-fails", "ignored-setting", "slow-render", "unwatched"),
@@ -52,7 +37,7 @@ OF_SETTINGS = {
     "outdated-route-test",
 }
 OF_MACHINE = {"port-taken", "port-shared", "stale-mount"}
-IN_OTHER_FILES = {"closed-check-port", "missing-secret", "contradicted-setting"}
+IN_OTHER_FILES = {"closed-check-port", "missing-secret"}
 ERRORS = {
     "invalid-settings": (3, "proxy.retries", {"proxy": {"retries": -1}}),
     "invalid-template": (4, ".j2:2", {"template": "global\n{{ nothing }}\n"}),
@@ -67,6 +52,8 @@ ERRORS = {
 def balancer(tmp_path):
     """Only its files are used."""
     with Balancer(tmp_path) as made:
+        del made.settings["proxy"]["stats_bind"]  # no file here has that listener, which would be a note
+        made.write_settings()
         yield made
 
 
@@ -86,6 +73,7 @@ def ids_of(balancer):
 def test_each_kind_has_a_case():
     assert {kind.id for kind in Kind} == {
         *OF_SERVERS,
+        *OF_FACTS,
         *OF_OTHER_LINES,
         *OF_SETTINGS,
         *OF_MACHINE,
@@ -106,6 +94,17 @@ def test_findings_about_servers(balancer):
     )
     mended = {"no-connection-reuse"} if version_under_test() >= (2, 8) else set()
     assert ids_of(balancer) == (OF_SERVERS - mended) | {"haproxy-refuses"}
+
+
+def test_findings_about_what_the_file_overrules(balancer):
+    balancer.write_settings({"services": [{"name": "nodes", "error_limit": 0.2, "balance": "leastconn"}]})
+    balancer.edit_template(HEAD + backend("nodes", "balance static-rr", "stick on src", "option persist"))
+    found = findings_in(balancer.daemon.command("check", "--json"))
+    assert found.keys() >= OF_FACTS
+    assert found["leave-fails-requests"]["place"].endswith(".j2:12")
+
+    balancer.edit_template(HEAD + backend("nodes", "balance leastconn", "cookie S insert dynamic"))
+    assert OF_FACTS.isdisjoint(ids_of(balancer))
 
 
 def test_findings_about_other_lines(balancer):

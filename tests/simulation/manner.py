@@ -20,6 +20,8 @@ global
     stats socket "$SOCKET_OF_THE_FAKE" level admin
 {% for service in services %}
 backend {{ service.name }}
+    balance {{ service.balance }}
+    default-server fastinter {{ (1000 * service.check.fast_interval_s) | int }}ms
 {% for server in service.servers %}
     server {{ server.name }} {{ server.address }}:{{ server.port }} id {{ server.id }} weight {{ \
 0 if server.state.value == 'drain' else server.weight }} check{{ ' disabled' if server.state.value == 'maint' }}

@@ -96,10 +96,7 @@ class MetricsCollector:
         down: Values = {(each["name"],): each["down"] for each in other_backends_answer(report)}
         yield _gauge("backend_down", text, down, "backend")
         yield _rules_differ(overview)
-        intervals: Values = {
-            (each.name,): each.check.interval_s * report.check_interval_factors.get(each.name, 1)
-            for each in report.services
-        }
+        intervals: Values = {(each.name,): report.check_interval_s(each) for each in report.services}
         yield _gauge(
             "health_check_interval_seconds",
             "Interval between two health checks of a server that is up; longer in clusters with thousands of servers.",

@@ -23,7 +23,7 @@ from rosterd.api.problems.gossip_words import RESTORE_TAGS, restore_gossip
 from rosterd.api.problems.manual_notes import how_to_end, joint_notes, note_text
 from rosterd.api.silent_nodes import silent_answer, still_serves
 from rosterd.api.tracked_ranges import with_range_as_cause
-from rosterd.api.wording import LIMIT_CONNECTIONS
+from rosterd.api.wording import limit_connections
 from rosterd.errors import SettingsError
 from rosterd.hold_reasons import REASONS
 from rosterd.members.flap_damping import DampedMembers
@@ -40,17 +40,17 @@ from rosterd.model import (
     member_of,
     members_of,
 )
+from rosterd.model.backend_facts import BackendFacts
 from rosterd.model.running import CheckFailure
 from rosterd.policy import Decision, Held, decide
 from rosterd.policy.candidates import Ports
 from rosterd.report import Report, min_serving
 from rosterd.services.blocks import MATCH_REMEDY, DeclaredService, mismatch
-from rosterd.services.canaries import stand_ins, with_main_host
+from rosterd.services.canaries import stand_ins
 from rosterd.services.claims import pending_options
 from rosterd.services.routes import DEFAULT, Route, Router
 from rosterd.services.unused_tags import UnusedTag
 from rosterd.settings import ServiceSettings, with_assignment
-from rosterd.settings.schema import effective_check
 from rosterd.values import as_clients_send
 from rosterd.weights.effective import Weights
 from rosterd_node import advice
@@ -352,19 +352,21 @@ def _in_haproxy(report: Report, service: str, server: Server) -> Iterator[Stage]
         yield _check(report, service, seen)
 
 
+def _facts_of(report: Report, name: str) -> BackendFacts:
+    return report.facts_of(next(each for each in report.services if each.name == name))
+
+
 def _check_target(report: Report, name: str, seen: RunningServer) -> str:
-    """Return port, Host header and expected status, so that the operator can repeat an HTTP check."""
-    service = next((each for each in report.services if each.name == name and each.mode == "http"), None)
-    if service is None or service.check.type == "connect":
+    """Return port, Host header and expected response, so that the operator can repeat an HTTP check."""
+    facts = _facts_of(report, name)
+    check = facts.check
+    if not check.is_http:
         return ""
-    check = effective_check(with_main_host(service, report.services), 0.0)
     host = f"Host {check.host}" if check.host else "no Host header"
     port = check.port or report.application_port(seen) or seen.port
-    return f"the settings send the check to port {port} with {host} and expect {check.status}; "
-
-
-def _has_check_port(report: Report, service: str) -> bool:
-    return any(each.name == service and each.check.port for each in report.services)
+    if facts.check_follows_settings:
+        return f"the settings send the check to port {port} with {host} and expect {check.expects}; "
+    return f"the template sends the check to port {port} with {host} and expects {check.expects}; "
 
 
 def _remedy_for_check(report: Report, service: str, seen: RunningServer) -> str:
@@ -378,8 +380,10 @@ def _remedy_for_check(report: Report, service: str, seen: RunningServer) -> str:
             remedy = server_remedies.when_refused(member, service, seen.port)
         else:
             remedy = server_remedies.REFUSED_IN_RANGE
-        if remedy and not _has_check_port(report, service):
+        if remedy and not _facts_of(report, service).check.port:
             return remedy
+    if not _facts_of(report, service).check_follows_settings:
+        return f"{_check_target(report, service, seen)}if the server is healthy, change the check in the template"
     source = server_remedies.check_source(member) if service in (report.claims or {}) else "services.check"
     others = _OTHER_SETTINGS.get(seen.check_failure, "")
     return f"{_check_target(report, service, seen)}if the server is healthy, change {others}{source}"
@@ -407,7 +411,8 @@ def _check(report: Report, service: str, seen: RunningServer) -> Stage:
 def _failed_check(report: Report, service: str, seen: RunningServer) -> Stage:
     text, entry = report.why_down(service, seen), report.table.entry_of(seen.name)
     if (service, seen.name) in report.overloaded:
-        return _fails("check", text, remedy=LIMIT_CONNECTIONS, setting="services.server_maxconn", service=service)
+        remedy = limit_connections(_facts_of(report, service).maxconn)
+        return _fails("check", text, remedy=remedy, setting="services.server_maxconn", service=service)
     remedy = _remedy_for_check(report, service, seen)
     if entry and seen.check_failure.is_unreachable and was_never_reached(report, entry):
         remedy = doubt_about(entry) + remedy

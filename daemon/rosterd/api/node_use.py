@@ -1,7 +1,7 @@
 """Whether a node is idle or back on this balancer: the one definition for every command that waits for either. Pure.
 
 - Idle: no worker, old or new, has a request on the node or can still send it one. Where a template's own
-  `cookie` or `stick` rule leads clients to a drained server, none of them has come for `STICKY_QUIET_S`.
+  `cookie`, `stick` or `use-server` line leads clients to it, none of them has come for `STICKY_QUIET_S`.
   The workers of a container that this one has replaced count as old ones.
 - Healthy: in each of the node's services, its last health check has passed.
 - Back: it is healthy and in the traffic, is not ejected, and its slow start is over.
@@ -11,7 +11,6 @@ A service in which the node has a state of its own (`state.SERVICE`) counts for 
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
@@ -28,10 +27,12 @@ from rosterd.model import (
     member_of,
     members_of,
 )
+from rosterd.model.backend_facts import BackendFacts
 from rosterd.model.member import ServerUse
 from rosterd.model.running import CheckFailure
-from rosterd.model.server import Options, ProxyOptions
+from rosterd.model.server import Options
 from rosterd.policy.candidates import Ports, wanted_names
+from rosterd.proxy.config_text.durations import seconds_of
 from rosterd.proxy.outgoing_use import OutgoingUse
 from rosterd.proxy.runtime_api.stats import FAILURES_BY_NAME, PASSED_NAMES
 from rosterd.proxy.server_use import ServerStat, WorkerUse
@@ -51,18 +52,9 @@ _STICKY_REMEDIES: Final = {
     "cookie": 'set sticky = "cookie" for that service, so that a drain moves them, unless its servers have '
     "`on-marked-down shutdown-sessions`",
     "stick": "only maintenance moves the clients of a stick table",
+    "persist": "only maintenance moves the clients of `persist`",
+    "use-server": "only maintenance moves the clients of `use-server`",
 }
-
-_DURATION: Final = re.compile(r"(\d+)(us|ms|s|m|h|d|)")
-_SECONDS: Final = {"us": 1e-6, "ms": 1e-3, "": 1e-3, "s": 1, "m": 60, "h": 3600, "d": 86400}
-
-
-@dataclass(frozen=True, slots=True)
-class CheckTiming:
-    """What decides when checks run besides the settings of a service: the `options` of the server lines."""
-
-    options: Mapping[ServerKey, Options]
-    default_timeout_s: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,13 +95,12 @@ def wanted_servers(report: Report, names: Collection[str], services: Collection[
 
 def use_of(
     report: Report,
-    timing: CheckTiming,
+    options: Mapping[ServerKey, Options],
     workers: Sequence[WorkerUse],
     name: str,
     asked: Sequence[str],
-    proxies: Mapping[str, ProxyOptions] | None = None,
 ) -> ServerUse:
-    """Return the verdicts on a member in the services `asked`, or in all; `proxies` are the backends' options."""
+    """Return the verdicts on a member in the services `asked`, or in all; `options` are those of the lines."""
     current = [server for worker in workers if not worker.is_old for server in worker.servers]
     stats = {(server.service, server.name): server for server in current if member_of(server.name) == name}
     entry = report.table.entries.get(name)
@@ -117,12 +108,12 @@ def use_of(
     servers = _expected_servers(report, services, name)
     reasons = {_label(key): _unhealthy(report, service, key[1], stats.get(key)) for key, service in servers.items()}
     unhealthy = _unknown_member(entry) or _joined(reasons | ({} if asked else _refused_sites(report, entry)))
-    ages = (_check_age_s(report, service, stats[key], timing) for key, service in servers.items() if key in stats)
+    ages = (_check_age_s(report, servers[key], stats[key], options.get(key, ())) for key in servers if key in stats)
     sessions = sum(server.sessions for worker in workers for server in worker.servers)
     wanted = wanted_servers(report, server_names(report, name), asked)
     serving = [server for server in current if server.is_open or (server.service, server.name) in wanted]
     in_services = {service for service, _ in wanted} | {server.service for server in serving}
-    sticky = () if in_services else _sticky_clients(workers, proxies or {})
+    sticky = () if in_services else _sticky_clients(workers, report.facts)
     return ServerUse(
         serves=any(server.status.startswith(("UP", "no check")) for server in serving),
         sessions=sessions,
@@ -133,9 +124,14 @@ def use_of(
         not_back=unhealthy or _joined({_label(key): _not_back(report, stats[key]) for key in servers}),
         checked_s=round(max(ages, default=0.0), 3),
         services=len(services),
-        slow_start_s=max((each.slow_start_s for each in services), default=0.0),
+        slow_start_s=max((_slow_start_s(each, report.facts_of(each)) for each in services), default=0.0),
         check_status=min(filter(None, (_failing_status(report, stat) for stat in stats.values())), default=0),
     )
+
+
+def _slow_start_s(service: ServiceSettings, facts: BackendFacts) -> float:
+    """Return how long a server takes to get its whole share, by rosterd's slow start or by HAProxy's."""
+    return max(service.slow_start_s, facts.slowstart_s) if facts.takes_weights else facts.slowstart_s
 
 
 def _expected_servers(
@@ -204,20 +200,28 @@ def _static_twins(report: Report, name: str, asked: Sequence[str]) -> Iterator[s
                 yield f"the static server {service}/{static} has the same address and port: delete its line"
 
 
-def _sticky_clients(workers: Sequence[WorkerUse], proxies: Mapping[str, ProxyOptions]) -> Collection[str]:
-    """Return a reason for each service in which sticky clients may still use the drained server."""
+def _sticky_clients(workers: Sequence[WorkerUse], facts: Mapping[str, BackendFacts]) -> Collection[str]:
+    """Return a reason for each service in which sticky clients may still use the server that is out."""
     reasons: dict[str, str] = {}
     for worker in workers:
         for server in worker.servers:
             service = server.service
-            remedy = _STICKY_REMEDIES.get(proxies.get(service, ProxyOptions()).persistence)
-            if not (remedy and server.is_draining):
+            if not (remedy := _sticky_remedy(facts.get(service), server)):
                 continue
             if server.is_addressed and server.unused_s < STICKY_QUIET_S:
                 reasons[service] = f"sticky clients of {service} have used it in the last {STICKY_QUIET_S} s: {remedy}"
-            elif worker.reloaded_s < STICKY_QUIET_S:
+            elif worker.reloaded_s < STICKY_QUIET_S and server.is_draining:
                 reasons.setdefault(service, f"watching for sticky clients of {service} after a reload")
     return reasons.values()
+
+
+def _sticky_remedy(facts: BackendFacts | None, server: ServerStat) -> str:
+    """Return what moves the sticky clients of a server that is out; empty if none can reach it."""
+    if facts is None or server.is_open:
+        return ""
+    if facts.ignores_down:
+        return f"with `{facts.ignores_down}`, not even maintenance moves them"
+    return _STICKY_REMEDIES.get(facts.persistence, "") if server.is_draining else ""
 
 
 def _services(report: Report, entry: Entry | None, asked: Sequence[str]) -> Sequence[ServiceSettings]:
@@ -288,17 +292,14 @@ def _why_not_up(status: str, check_result: str) -> str:
     return "its health check has no result"
 
 
-def _check_age_s(report: Report, service: ServiceSettings, stat: ServerStat, timing: CheckTiming) -> float:
+def _check_age_s(report: Report, service: ServiceSettings, stat: ServerStat, options: Options) -> float:
     """Return how long ago the last finished check began, at most.
 
     HAProxy does not report when that was. But it starts the next check one interval after the end of the last, and
     marks a running one with `*`, which lasts at most an interval to connect and the timeout for the response.
     """
-    interval_s = service.check.interval_s * report.check_interval_factors.get(service.name, 1)
-    if written := _DURATION.fullmatch(value_of("inter", timing.options.get((service.name, stat.name), ()))):
-        number, unit = written.groups()
-        interval_s = int(number) * _SECONDS[unit]  # a custom template need not follow the settings
-    timeout_s = service.check.timeout_s or timing.default_timeout_s
+    interval_s = seconds_of(value_of("inter", options)) or report.check_interval_s(service)
+    timeout_s = report.facts_of(service).check.timeout_s or 0.0
     running_s = interval_s + timeout_s if stat.check_status.startswith("*") else 0.0
     return stat.check_duration_s + MAX_SPREAD * interval_s + running_s
 

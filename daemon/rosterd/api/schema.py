@@ -866,7 +866,7 @@ class Routing(TypedDict):
     port: int
     """Port of the servers whose members name none."""
     balance: str
-    """Load-balancing algorithm."""
+    """Load-balancing algorithm, as the rendered configuration has it."""
     mode: str
     """`http` or `tcp`."""
     by_template: bool
@@ -985,8 +985,8 @@ class Service(Traffic):
     idle: bool
     """True if it has no members, and `services.may_be_empty` allows that."""
     check_interval_s: float | None
-    """Interval between two health checks of a server that is up: `check.interval_s`, or more where there are so many
-    servers that `proxy.max_checks_per_s` requires it. Null like `routing`."""
+    """Interval between two health checks of a server that is up, as the rendered configuration has it. It includes
+    `check_interval_factor`. Null like `routing`."""
     check_interval_factor: int
     """Factor of `check.interval_s` and `check.down_interval_s` by which the checks stay within
     `proxy.max_checks_per_s`: 1, 2, 4 and so on."""
@@ -996,6 +996,8 @@ class Service(Traffic):
     """Whether all its requests get the maintenance page, by `services.maintenance` or `rosterd maint --service`."""
     sticky: str | None
     """How clients keep their server, `services.sticky`. Null like `routing`."""
+    server_maxconn: int | None
+    """The `maxconn` of each member's server; null if it has none."""
     missing_auth_server: str | None
     """The name in `forward_auth.service` while no service has it, so that requests get 503; otherwise null."""
     degraded: Degraded | None

@@ -53,7 +53,7 @@ from rosterd.model.member import MissingNode
 from rosterd.model.running import WAIT_SERVER
 from rosterd.policy import Held, end_of
 from rosterd.proxy.runtime_api.actions import lines_of
-from rosterd.proxy.runtime_api.master import OldWorker
+from rosterd.proxy.runtime_api.master import RANDOM_BY_DEFAULT_SINCE, OldWorker, version_of
 from rosterd.proxy.runtime_api.stats import NOT_ASKED, Figures, Reading
 from rosterd.reconcile.health import Health
 from rosterd.reconcile.planning.planner import Planned
@@ -283,11 +283,12 @@ def _service(
         "expected_up": settings.expected_up if settings else None,
         "overloaded": any(of == service for of, _ in report.overloaded),
         "idle": service in known.idle,
-        "check_interval_s": settings.check.interval_s * factor if settings else None,
+        "check_interval_s": report.check_interval_s(settings) if settings else None,
         "check_interval_factor": factor,
         "states": states,
         "maintenance": bool(settings and settings.maintenance) or service in report.in_maintenance,
         "sticky": settings.sticky if settings else None,
+        "server_maxconn": report.facts_of(settings).maxconn if settings else None,
         "missing_auth_server": _missing_auth_server(settings, known),
         "degraded": _degraded(known.degraded.get(service), settings) if settings and serving else None,
         "zone": _zone(weights),
@@ -361,6 +362,7 @@ def _ejected(report: Report, weights: Weights) -> list[Ejected]:
 
 
 def _routing(report: Report, service: ServiceSettings, *, is_default: bool) -> schema.Routing:
+    facts = report.facts_of(service)
     return {
         "bind": ",".join(each.address for each in report.listeners.of_service(service)),
         "hosts": list(service.hosts),
@@ -372,10 +374,15 @@ def _routing(report: Report, service: ServiceSettings, *, is_default: bool) -> s
         "is_default": is_default,
         "match": dict(service.match),
         "port": service.port,
-        "balance": service.balance,
-        "mode": service.mode,
+        "balance": facts.balance or _default_balance(report),
+        "mode": facts.mode,
         "by_template": not (service.bind if service.mode == "tcp" else report.uses_routes),
     }
+
+
+def _default_balance(report: Report) -> str:
+    is_random = report.running is not None and version_of(report.running.version) >= RANDOM_BY_DEFAULT_SINCE
+    return "random" if is_random else "roundrobin"
 
 
 def _traffic(figures: Figures | None) -> schema.Traffic:

@@ -36,8 +36,11 @@ SPARKLINE_S = 300
 
 HIGH_ERROR_RATIO = 0.01
 
-LIMIT_CONNECTIONS = "limit each server's connections with server_maxconn, or with `maxconn` in your own haproxy.cfg"
-"""The remedy for an overloaded service."""
+
+def limit_connections(maxconn: int | None) -> str:
+    """Return the remedy for overloaded servers that have this limit, or none."""
+    step = f"add servers, or lower each server's limit of {maxconn}" if maxconn else "limit each server's"
+    return f"{step} connections with server_maxconn, or with `maxconn` in your own haproxy.cfg"
 
 
 class Mood(Enum):

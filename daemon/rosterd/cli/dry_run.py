@@ -147,7 +147,7 @@ async def certificate_changes(loaded: Settings, socket: HAProxySocket) -> Mappin
 def with_shares(
     desired: Desired,
     running: Running,
-    services: tuple[ServiceSettings, ...],
+    revision: ConfigRevision,
     entries: Mapping[str, Entry],
     status: schema.Status,
 ) -> Desired:
@@ -160,14 +160,20 @@ def with_shares(
     here = (each.subject for each in entries.values() if isinstance(each.subject, Member) and each.subject.role == ROLE)
     tags = next((each.tags for each in here if str(each.address) == own), {})
     shown = {each["name"]: each for each in status.get("services", ())}
-    ports = Ports(services)
     backends, forced = list[Backend](), set[ServerKey]()
-    for service, plain in zip(services, desired.backends, strict=True):
+    for service, plain in zip(revision.weighted, desired.backends, strict=True):
         found, row = running.backends.get(service.name, {}), shown.get(service.name)
         zone = row.get("zone") if row else None
         order = tuple(map(tuple, zone.get("priorities", ()))) if zone else ()
         facts = Facts(
-            service, plain, entries, found, zone=tags.get(service.prefer or "", ""), zone_order=order, ports=ports
+            service,
+            plain,
+            entries,
+            found,
+            zone=tags.get(service.prefer or "", ""),
+            zone_order=order,
+            in_file=revision.facts[service.name],
+            ports=revision.ports,
         )
         backend = weigh(facts, None, 0.0).backend if service.is_adjusted else plain
         if service.slow_start_s or service.error_limit or (row and row.get("checks_ignored")):
@@ -257,7 +263,7 @@ async def _plan(
     view = replace(view, answering=answers_in(running))
     revision = revision.steered(_steering(revision, running, status))
     desired = await renderer.desired(revision, revision.steering.applied_to(_decided(revision, table, view, status)))
-    desired = with_shares(desired, running, revision.table.services, table.entries, status)
+    desired = with_shares(desired, running, revision, table.entries, status)
     situation = _situation(revision, desired, running, status)
     planned = _planned(situation, status)
     refused = await _refusal(loaded, desired, revision.template.source) if isinstance(planned.plan, Reload) else ""
@@ -385,6 +391,7 @@ def _situation(revision: ConfigRevision, desired: Desired, running: Running, sta
         desired=desired,
         settings=revision.settings,
         cookies=revision.cookies,
+        facts=revision.facts,
         running=running,
         text=text_on_disk(texts, running, template_servers_of(desired, running, revision)),
         seen=PlanningContext(_NOW, departed=departed),

@@ -9,6 +9,7 @@ from functools import partial
 from ipaddress import IPv4Address
 
 from rosterd.config.renderer import Renders
+from rosterd.config.review.contradicted_keys import contradicted_keys, static_weights
 from rosterd.config.review.finding import Finding, fact_and_remedy
 from rosterd.config.review.host_names import fatal_names, needed_names
 from rosterd.config.review.join_reloads import join_reloads
@@ -18,9 +19,10 @@ from rosterd.config.review.old_lines import differences
 from rosterd.config.review.overridden_lines import overridden_description, overridden_json_log
 from rosterd.config.review.repeated_writes import repeated_writes
 from rosterd.config.review.server_lines import fixed_choices, second_writer, unequal_weights
-from rosterd.config.review.sticky_clients import cutting_drains, missing_cookies, moving_clients
+from rosterd.config.review.sticky_clients import cutting_drains, failing_leaves, missing_cookies, moving_clients
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.samples import sample_backends
+from rosterd.config.service_facts import as_weighted, assumed_facts
 from rosterd.config.template_rules import place_of_line
 from rosterd.config.template_variables import SAMPLES
 from rosterd.errors import ProxyError, TemplateError
@@ -141,8 +143,13 @@ def _of_text(
     yield from repeated_writes(proxies, meant={each.name for each in revision.services if each.retry_on == "all"})
     for proxy in proxies:
         yield from overridden_json_log(proxy)
+    assumed = {each.name: assumed_facts(each) for each in revision.services}
     for proxy, service in _with_services(proxies, revision):
-        yield from unequal_weights(proxy, service)
+        facts = revision.facts[service.name]
+        yield from contradicted_keys(proxy, service, assumed[service.name], facts)
+        yield from static_weights(proxy, service, facts)
+        yield from failing_leaves(proxy, service, facts, settings.proxy.drain_timeout_s)
+        yield from unequal_weights(proxy, as_weighted(service, facts))
         yield from missing_cookies(proxy)
         yield from cutting_drains(proxy, service)
         yield from second_writer(proxy)

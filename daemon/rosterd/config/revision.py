@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from rosterd.config.access_check import check_access_rules, enforces_declared_allow
 from rosterd.config.listeners import Listeners
+from rosterd.config.service_facts import after_changes, as_weighted, assumed_facts, facts_in
 from rosterd.config.template import Template
 from rosterd.config.template_rules import broken_rules, rule_samples
 from rosterd.config.template_types import Variables
@@ -26,21 +27,22 @@ from rosterd.config.template_variables import (
 from rosterd.errors import TemplateError
 from rosterd.members.table import UNKNOWN, Table, balancers_of
 from rosterd.model import Address, Backend, Balancers, Desired, Endpoint, ServerKey
+from rosterd.model.backend_facts import BackendFacts
 from rosterd.policy import Own, TemplateServers
 from rosterd.policy.candidates import Ports
 from rosterd.policy.check_interval import paced
+from rosterd.proxy.config_text.hard_stop import follows_hard_stop
 from rosterd.proxy.config_text.host_map import with_hosts
 from rosterd.proxy.config_text.lines import section_texts
 from rosterd.proxy.config_text.node_comments import node_comments
 from rosterd.proxy.config_text.own_servers import OwnServer, own_servers_in, with_own_servers
 from rosterd.proxy.config_text.parser import ConfigParser, ParsedSection, frame_digest, with_factors
-from rosterd.proxy.config_text.shipped_check import shipped_timeout
 from rosterd.services.blocks import DeclaredService
 from rosterd.services.canaries import stand_ins
 from rosterd.services.rule_sets import Rulebook
 from rosterd.services.steering import NO_STEERING, Steering
 from rosterd.services.table import ServiceTable, Source
-from rosterd.settings import ServiceSettings, Settings
+from rosterd.settings import ServiceSettings, Settings, earlier_stops, max_hard_stop_s
 from rosterd.settings.schema import effective_service
 from rosterd_node.server_keywords import value_of
 
@@ -61,10 +63,12 @@ class _Findings:
 
     template_servers: TemplateServers
     tracked_services: Mapping[str, str]
-    check_requests: Mapping[str, str]
-    own_check_timeouts: frozenset[str]
-    """The services whose checks do not have the timeout of the settings."""
+    facts: Mapping[str, BackendFacts]
+    """Of the other sections with servers too."""
+    assumed: Mapping[str, BackendFacts]
     samples: tuple[DeclaredService, ...]
+    follows_hard_stop: bool
+    """False if the template has a `hard-stop-after` of its own, or none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,8 +106,12 @@ class ConfigRevision:
     """The services of the table with their effective values."""
     template_servers: TemplateServers = field(compare=False, default_factory=dict)
     tracked_services: Mapping[str, str] = field(compare=False, default_factory=dict)
-    check_requests: Mapping[str, str] = field(compare=False, default_factory=dict)
-    """The request of each HTTP check as the template writes it, by section."""
+    facts: Mapping[str, BackendFacts] = field(compare=False, repr=False, default_factory=dict)
+    """What HAProxy does in each service, and in each other section with servers."""
+    weighted: tuple[ServiceSettings, ...] = field(compare=False, repr=False, default=())
+    """The services of the table, without the keys that change weights where the algorithm takes none."""
+    unpaced: frozenset[str] = field(compare=False, default=frozenset())
+    """The services whose checks `max_checks_per_s` cannot slow: they have none, or an interval of the template's."""
     ports: Ports = field(compare=False, repr=False, default=Ports(()))
     """Which services each member matches, and at which port."""
     own_weights: frozenset[str] = field(compare=False, default=frozenset())
@@ -153,9 +161,10 @@ class ConfigRevision:
             findings=_Findings(
                 _template_servers(services, (*empty, *sampled)),
                 _tracked_services(services, sampled),
-                _check_requests(services, sampled),
-                _own_check_timeouts(effective, sampled),
+                facts_in(template, trial, effective),
+                {each.name: assumed_facts(each) for each in effective},
                 settings.samples,
+                follows_hard_stop(trial.empty, max_hard_stop_s(settings.proxy, services)),
             ),
             without_servers=replace(without_servers, dns_servers=dns_servers, has_declared=bool(settings.declared)),
             table=ServiceTable.of(services),
@@ -171,6 +180,9 @@ class ConfigRevision:
         services = tuple(effective_service(each, proxy, table.services) for each in table.services)
         tried_as = {each.name: self._tried_as(each) for each in services}
         static = {name: findings.template_servers[tried] for name, tried in tried_as.items()}
+        facts = {each.name: self._facts_of(each) for each in services}
+        weighted = tuple(as_weighted(each, facts[each.name]) for each in table.services)
+        tracking = {name: tried for name, tried in tried_as.items() if tried in findings.tracked_services}
         return replace(
             self,
             table=table,
@@ -185,15 +197,13 @@ class ConfigRevision:
             template_server_keys=frozenset((service, name) for service, names in static.items() for name in names),
             stand_ins=stand_ins(services),
             cookies=frozenset(service.name for service in services if service.sticky == "cookie"),
-            tracked_services={
-                name: findings.tracked_services[tried]
-                for name, tried in tried_as.items()
-                if tried in findings.tracked_services
-            },
-            check_requests={**findings.check_requests, **dict(_declared_checks(services))},
+            tracked_services={name: findings.tracked_services[tried] for name, tried in tracking.items()},
+            facts={**findings.facts, **facts},
+            weighted=weighted,
+            unpaced=frozenset(name for name, each in facts.items() if not each.is_paced).union(tracking),
             ports=Ports(table.services),
-            own_weights=frozenset(service.name for service in services if service.has_own_weights),
-            is_adjusted=any(service.is_adjusted for service in services),
+            own_weights=frozenset(service.name for service in weighted if service.has_own_weights),
+            is_adjusted=any(service.is_adjusted for service in weighted),
         )
 
     def with_samples(self) -> ConfigRevision:
@@ -205,9 +215,9 @@ class ConfigRevision:
         is_same = (self.balancers, self.in_maintenance) == (other.balancers, other.in_maintenance)
         return is_same and self.steering == other.steering and self.table is other.table and self == other
 
-    def written_check(self, service: ServiceSettings) -> str | None:
-        """Return the request that the template wrote for the check of a service, or of its block's sample."""
-        return self.findings.check_requests.get(self._tried_as(service))
+    def written_check(self, service: ServiceSettings) -> str:
+        """Return the check that the template wrote for a service, or for its block's sample."""
+        return self.findings.facts[self._tried_as(service)].check.label
 
     def overdue_s(self, service: ServiceSettings) -> float:
         """Return after how long a check of the service is overdue; 0 for never.
@@ -215,16 +225,33 @@ class ConfigRevision:
         A template that has its own timeout for checks turns the default off, as `check.timeout_s` does.
         """
         is_default = self.table.by_name[service.name].check.overdue_s is None
-        if is_default and self._tried_as(service) in self.findings.own_check_timeouts:
+        tried, findings = self._tried_as(service), self.findings
+        has_own_timeout = findings.facts[tried].check.written_timeout != findings.assumed[tried].check.written_timeout
+        if is_default and has_own_timeout:
             return 0.0
         return service.check.overdue_s or 0.0
+
+    def earlier_stops(self) -> Mapping[str, float]:
+        """Return the time of each service whose requests the daemon closes before their old worker ends.
+
+        `proxy.hard_stop_after_s` limits a service only where another one's key has lengthened `hard-stop-after`.
+        """
+        services = (*self.services, *self.settings.samples)
+        stops = earlier_stops(self.settings.proxy, services)
+        if self.findings.follows_hard_stop:
+            return stops
+        return {each.name: stops[each.name] for each in services if each.hard_stop_after_s and each.name in stops}
+
+    def _facts_of(self, service: ServiceSettings) -> BackendFacts:
+        tried, findings = self._tried_as(service), self.findings
+        return after_changes(service, findings.facts[tried], findings.assumed[tried])
 
     def _tried_as(self, service: ServiceSettings) -> str:
         return self.findings.samples[service.block].name if isinstance(service, DeclaredService) else service.name
 
     def paced(self, backends: Sequence[Backend], before: Sequence[Backend]) -> tuple[Backend, ...]:
         """Return the backends with the factors of their check intervals; `before` has the previous ones."""
-        return paced(backends, self.services, self.settings.proxy.max_checks_per_s, self.tracked_services, before)
+        return paced(backends, self.services, self.settings.proxy.max_checks_per_s, self.unpaced, before)
 
     def beside(self, table: Table, own: Address | None) -> ConfigRevision:
         """Return the same revision with the balancers of a member table; `own` is this one's address."""
@@ -298,29 +325,6 @@ def _check_is_configuration(template: Template, text: str) -> None:
     """Raise `TemplateError` for an empty or cut-off file, which the lines that rosterd adds would make valid."""
     if PROBE not in text and not any(section.head.has_servers for _, section in section_texts(text)):
         raise TemplateError(f"{template.label}: has no `backend` or `listen` section: write one for each service")
-
-
-def _check_requests(services: Iterable[ServiceSettings], sampled: Iterable[ParsedSection]) -> Mapping[str, str]:
-    proxies = {each.head.name: each.proxy for each in sampled if each.head.has_servers}
-    found = {name: proxy.check_request for name, proxy in proxies.items() if proxy.check_request}
-    elsewhere = (each for each in services if each.check.port)
-    return {
-        **found,
-        **{each.name: f"{found.get(each.name, 'TCP check')} on port {each.check.port}" for each in elsewhere},
-    }
-
-
-def _own_check_timeouts(services: Iterable[ServiceSettings], sampled: Iterable[ParsedSection]) -> frozenset[str]:
-    """Return the services without the shipped `timeout check`. Where there is none, `inter` is the timeout."""
-    written = {each.head.name: each.proxy.check_timeout for each in sampled if each.head.has_servers}
-    return frozenset(each.name for each in services if written.get(each.name) != shipped_timeout(each))
-
-
-def _declared_checks(services: Iterable[ServiceSettings]) -> Iterator[tuple[str, str]]:
-    """A member's tag may change the request of its block's sample."""
-    for each in services:
-        if isinstance(each, DeclaredService) and (check := each.check).type == "request":
-            yield each.name, f"{check.method} {check.path}{f' on port {check.port}' if check.port else ''}"
 
 
 def _template_servers(services: Iterable[ServiceSettings], sections: Iterable[ParsedSection]) -> TemplateServers:

@@ -37,6 +37,8 @@ _SERVICE_BY_NAME = re.compile(r"""\bservices(?:\[["'][^"']*["']\]|\.\w+)""")
 _ROUTES = re.compile(r"\b(?:hosts_file|routes|default_service|hosts|paths)\b")
 _BINDS = re.compile(r"(?<!tls\.)\bbind\b")
 _NODES = re.compile(r"\b(?:node|node_tag|machine)\b")
+_CHECKS = re.compile(r"\bcheck\b")
+_INTERVALS = re.compile(r"\binterval_s\b")
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,8 +103,21 @@ class Template:
     def uses_nodes(self) -> bool:
         return _has_in_tags(self, _NODES)
 
+    @property
+    def uses_checks(self) -> bool:
+        return _has_in_tags(self, _CHECKS)
 
-@lru_cache(maxsize=9)  # three questions about the applied template, the last good one and a candidate
+    @property
+    def uses_intervals(self) -> bool:
+        return _has_in_tags(self, _INTERVALS)
+
+    @property
+    def own_lines(self) -> Template:
+        """The template without the shipped fragments."""
+        return Template(self.label, self.source, tuple(part for part in self.parts if not part.is_shipped))
+
+
+@lru_cache(maxsize=18)  # six questions about the applied template, the last good one and a candidate
 def _has_in_tags(template: Template, words: re.Pattern[str]) -> bool:
     """Return whether Jinja code has one of these words. HAProxy's lines and the names of services do not count."""
     sources = (template.source, *(part.source for part in template.parts))

@@ -116,6 +116,7 @@ class Control:
             departed=loop.planner.transitions.departed,
             penalties=loop.membership.penalties,
             services=revision.table.services,
+            facts=revision.facts,
             in_maintenance=decider.closed_services,
             service_table=revision.table,
             rollbacks=self.steering.canaries.rollbacks,

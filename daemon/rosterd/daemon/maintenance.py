@@ -92,7 +92,7 @@ class Maintenance:
         revision = self._reconciler.rollout.last_good_or_candidate
         if (service := revision.table.by_name.get(name)) is None:
             return query.UNKNOWN
-        if service.mode != "http" or service.canary_of:
+        if revision.facts[name].mode != "http" or service.canary_of:
             return query.UNFIT
         try:
             found = await self._haproxy.ask(f"get map {revision.settings.proxy.hosts_file} {name}{MAINTENANCE}")

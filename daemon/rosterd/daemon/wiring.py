@@ -16,7 +16,7 @@ import structlog
 from rosterd.admin.sources import impatient_master
 from rosterd.api.balancers import alive_balancers, own_rules, own_state
 from rosterd.api.further_lines import FurtherLines, open_lines, with_further, without_further
-from rosterd.api.node_use import CheckTiming, ServersOf, server_names, use_of, wanted_servers, with_outgoing
+from rosterd.api.node_use import ServersOf, server_names, use_of, wanted_servers, with_outgoing
 from rosterd.certificates.admission import Admission, without_https
 from rosterd.certificates.keeper import CertificateKeeper
 from rosterd.certificates.other_certificates import OtherCertificates
@@ -81,7 +81,7 @@ from rosterd.serf.responder import Answer, BalancerResponder
 from rosterd.serf.rpc import ask_balancers, join, round_trips
 from rosterd.serf.seeds import AntiEntropy, SeedJoiner
 from rosterd.serf.subscription import SerfListener, SerfTiming, Subscription
-from rosterd.settings import ProxySettings, SerfSettings, Settings, earlier_stops
+from rosterd.settings import ProxySettings, SerfSettings, Settings
 from rosterd.steering import canary_watch
 from rosterd.steering.controller import LoopAccess, SteeringController
 from rosterd.steering.pending_check import why_pending_check_fails
@@ -194,8 +194,7 @@ def build_old_workers(proxy: ProxySettings, reconciler: Reconciler, metrics: Met
         return gone_members(reconciler.membership.table.entries.values(), haproxy.running, before)
 
     def stops() -> Mapping[str, float]:
-        revision = rollout.last_good_or_candidate
-        return earlier_stops(revision.settings.proxy, (*revision.services, *revision.settings.samples))
+        return rollout.last_good_or_candidate.earlier_stops()
 
     master = Master(HAProxySocket(proxy.master_socket, proxy.socket_timeout_s), proxy.reload_timeout_s)
     return OldWorkers(
@@ -255,8 +254,8 @@ def balancer_answers(control: Control, master: Master) -> Mapping[str, Answer]:
         workers = [*own_workers, *(worker for each in outgoing for worker in each.workers or ())]
         contents = reconciler.decider.outcome.desired.contents if reconciler.decider.outcome else None
         report, settings = control.report(), reconciler.rollout.last_good_or_candidate.settings
-        timing = CheckTiming(contents.options if contents else {}, settings.proxy.server_timeout_s)
-        found = use_of(report, timing, without_further(workers), name, services, contents.proxies if contents else {})
+        options = contents.options if contents else {}
+        found = use_of(report, options, without_further(workers), name, services)
         found = with_outgoing(with_further(found, workers), outgoing)
         failure = "" if found.unhealthy else await why_pending_check_fails(report, settings, name)
         return server_use_query.answer_of(replace(found, unhealthy=failure, not_back=failure) if failure else found)

@@ -180,21 +180,30 @@ class ProxyOptions(NamedTuple):
     balance: str = ""
     hash_type: str = ""
     dynamic_cookie: bool = False
-    check_request: str = ""
-    """Method and path of the HTTP check, such as `GET /health`; empty for any other check."""
     conditional: str = ""
     """The keyword of a line under `.if` that affects servers; empty if there is none."""
     check_lines: tuple[str, ...] = ()
     """The lines that may affect what a health check sends or accepts, as written; those under `.if` begin with it."""
+    inherited_check_lines: int = 0
+    """How many of them are from `defaults`."""
     all_backups: bool = False
     """True if `option allbackups` certainly applies."""
     persistence: str = ""
-    """The keyword by which clients stay with a server that has no weight: `cookie`, `stick`, or empty."""
+    """The keyword by which requests may reach a server that has no weight, such as `cookie`; empty if none does."""
+    forces_persistence: bool = False
+    """True if a `force-persist` rule may apply."""
+    option_persist: bool = False
+    """True if `option persist` may apply."""
     is_http: bool = False
     external_check: bool = False
     """True if the health check is a command, or may be one."""
-    check_timeout: str = ""
-    """The last `timeout check`, as written; empty if there is none."""
+    uncertain: frozenset[str] = frozenset()
+    """The keywords whose effect only HAProxy knows, since their line stands under `.if` or has a variable."""
+
+    @property
+    def ignores_down(self) -> str:
+        """The keyword by which persistence also leads to a server that is down or in maintenance; empty if none."""
+        return "option persist" if self.option_persist else "force-persist" if self.forces_persistence else ""
 
 
 class Backups(NamedTuple):

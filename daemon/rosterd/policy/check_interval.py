@@ -35,17 +35,17 @@ def paced(
     backends: Sequence[Backend],
     services: Sequence[ServiceSettings],
     max_checks_per_s: float,
-    tracking: Container[str],
+    unpaced: Container[str],
     before: Sequence[Backend],
 ) -> tuple[Backend, ...]:
     """Return the backends with their check interval factors; `before` has the previous factors.
 
-    The services in `tracking` have no checks: their servers take their health from another service.
+    The checks of the services in `unpaced` are not ours to slow. In the others, the interval is that of the settings.
     """
     checks_per_s = {
         each.service: len(each.servers) / service.check.interval_s
         for each, service in zip(backends, services, strict=True)
-        if each.servers and each.service not in tracking
+        if each.servers and each.service not in unpaced
     }
     limit, last = float(max_checks_per_s), {each.service: each for each in before}
     lowest = _factors(checks_per_s, limit if before else limit * _PART_AT_FIRST)
@@ -56,6 +56,7 @@ def paced(
     is_first_of_several = not before and sum(factor > 1 for factor in lowest.values()) > 1
     if is_first_of_several or not _is_in_range(used, limit):
         factors = _factors(checks_per_s, limit * _PART_AFTER_CHANGE)
+    factors = {**factors, **{each.service: 1 for each in backends if each.service in unpaced}}
     return tuple(_with_factor(each, factors.get(each.service), last.get(each.service)) for each in backends)
 
 
@@ -74,28 +75,28 @@ class Pacer:
         backends: Sequence[Backend],
         services: Sequence[ServiceSettings],
         max_checks_per_s: float,
-        tracking: Container[str],
+        unpaced: Container[str],
         before: Sequence[Backend],
     ) -> tuple[Backend, ...]:
-        limits = services, max_checks_per_s, tracking
+        limits = services, max_checks_per_s, unpaced
         if before and before is self._result and limits == self._limits:
             found, rates = list(before), self._rates.copy()
             for place in compress(count(), map(is_not, backends, self._given)):
                 found[place] = _with_factor(backends[place], None, before[place])
-                rates[place] = _rate(found[place], services[place], tracking)
+                rates[place] = _rate(found[place], services[place], unpaced)
             used = fsum(rates)
             if _is_in_range(used, max_checks_per_s) or (used <= max_checks_per_s and not self._is_slowed):
                 self._given, self._result, self._rates = backends, tuple(found), rates
                 return self._result
         self._limits, self._given = limits, backends
-        self._result = paced(backends, services, max_checks_per_s, tracking, before)
-        self._rates = list(map(_rate, self._result, services, repeat(tracking)))
+        self._result = paced(backends, services, max_checks_per_s, unpaced, before)
+        self._rates = list(map(_rate, self._result, services, repeat(unpaced)))
         self._is_slowed = any(each.check_interval_factor > 1 for each in self._result)
         return self._result
 
 
-def _rate(backend: Backend, service: ServiceSettings, tracking: Container[str]) -> float:
-    if backend.service in tracking:
+def _rate(backend: Backend, service: ServiceSettings, unpaced: Container[str]) -> float:
+    if backend.service in unpaced:
         return 0.0
     return len(backend.servers) / service.check.interval_s / backend.check_interval_factor
 

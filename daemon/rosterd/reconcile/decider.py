@@ -317,9 +317,9 @@ class Decider:
 
     async def _desired(self, revision: ConfigRevision, backends: tuple[Backend, ...]) -> Desired:
         """Render; a recent failure is raised again at once, since an endless template takes long to fail."""
-        limit, tracking = revision.settings.proxy.max_checks_per_s, revision.tracked_services
+        limit = revision.settings.proxy.max_checks_per_s
         backends = revision.steering.applied_to(backends)
-        backends = self._pacer.paced(backends, revision.services, limit, tracking, self._last_backends)
+        backends = self._pacer.paced(backends, revision.services, limit, revision.unpaced, self._last_backends)
         last = self._failure
         if last is not None and last.is_of(revision, backends) and self._clock() < last.at + FAILS_FOR_S:
             raise type(last.error)(str(last.error))

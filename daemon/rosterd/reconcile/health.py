@@ -28,6 +28,7 @@ from rosterd.model import (
     ServerKey,
     member_of,
 )
+from rosterd.model.backend_facts import TCP_CHECK, BackendFacts
 from rosterd.model.layered import changed_keys, with_changes
 from rosterd.model.running import CheckFailure
 from rosterd_node.server_keywords import is_on, keywords_of, value_of
@@ -78,9 +79,9 @@ class ServiceHealthChange:
 
 @dataclass(frozen=True, slots=True)
 class CheckDetails:
-    """The request of each service's HTTP check (`GET /health`), and what is known about the failing ones."""
+    """The check of each service, and what is known about the failing ones."""
 
-    requests: Mapping[str, str] = field(default_factory=dict)
+    facts: Mapping[str, BackendFacts] = field(default_factory=dict)
     statuses: Mapping[ServerKey, str] = field(default_factory=dict)
     overdue: frozenset[ServerKey] = frozenset()
     members: Mapping[str, Entry] = field(default_factory=dict, compare=False, repr=False)
@@ -100,6 +101,8 @@ class CheckDetails:
 
     def other_check(self, service: str, server: str) -> str:
         """Return the remedy if the default check fails on an application that works."""
+        if service in self.facts and not self.facts[service].check_follows_settings:
+            return "change the check in the template"
         entry = self.members.get(member_of(server))
         if service in self.declared and entry and isinstance(entry.subject, Member) and REGISTRAR in entry.subject.tags:
             return "set the label rosterd.check=/PATH, or rosterd.check.type=connect"
@@ -107,7 +110,8 @@ class CheckDetails:
 
     def why_down(self, service: str, server: RunningServer, port: int | None = None) -> str:
         """`port` is that of the application, which is named if no connection was made."""
-        failure, request = server.check_failure, self.requests.get(service, "TCP check")
+        failure = server.check_failure
+        request = self.facts[service].check.label if service in self.facts else TCP_CHECK
         if server.out_by_agent is not AdminState.READY:
             return f"its agent says {server.out_by_agent.value}"
         if server.out_by_tracked is not AdminState.READY:
@@ -128,7 +132,8 @@ class CheckDetails:
         offer = ""
         if request == "GET /" and failure in (CheckFailure.STATUS, CheckFailure.TIMEOUT):
             offer = f" (if that is normal for the application, {self.other_check(service, server.name)})"
-        if failure is CheckFailure.STATUS and (status := self.statuses.get((service, server.name))):
+        has_status = failure is CheckFailure.STATUS and (service not in self.facts or self.facts[service].check.is_http)
+        if has_status and (status := self.statuses.get((service, server.name))):
             return f"health check failed: {request} returned {status}{offer}"
         return f"health check failed: {request}: {failure}{offer}"
 

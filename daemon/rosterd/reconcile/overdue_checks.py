@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from rosterd.config.revision import ConfigRevision
+from rosterd.config.service_facts import as_checked
 from rosterd.errors import ProxyError
 from rosterd.model import Running, RunningServer, Server, ServerKey, Status
 from rosterd.proxy.own_check import OwnCheck
@@ -62,7 +63,7 @@ class OverdueChecks:
             return False
         found, lines, gaps = dict[str, Overdue](), list[str](), list[float]()
         for service in revision.services:
-            name, check = service.name, service.check
+            name, facts = service.name, revision.facts[service.name]
             last, checking = self._found.get(name, _NOTHING), running.checking.get(name, ())
             if not (last or checking) or not (overdue_s := revision.overdue_s(service)):
                 continue
@@ -73,14 +74,15 @@ class OverdueChecks:
                 failed={each for each in (*checking, *last.out) if self._has_failed(each)},
                 no_peers=revision.template_servers[name].keys() - map(static_name, service.static_servers),
                 overdue_s=overdue_s,
-                interval_s=check.interval_s * factors.get(name, 1),
+                interval_s=facts.check.interval_s * factors.get(name, 1),
                 now=now,
             )
             found[name] = overdue = overdue_after(last, poll)
             lines += _health_lines(name, overdue, servers)
             gaps += [poll.max_gap_s] if overdue.open else []
             for each in overdue.second_checks[: MAX_SECOND_CHECKS - len(self._second_checks)]:
-                task = asyncio.create_task(self._check(service, servers[each], overdue.open[each].since, now))
+                checked = as_checked(service, facts)
+                task = asyncio.create_task(self._check(checked, servers[each], overdue.open[each].since, now))
                 self._second_checks.add(task)
                 task.add_done_callback(self._second_checks.discard)
         self._found = {name: each for name, each in found.items() if each}

@@ -730,11 +730,11 @@ class Reconciler:
 
     @property
     def check_details(self) -> CheckDetails:
-        requests = self.rollout.last_good_or_candidate.check_requests
+        facts = self.rollout.last_good_or_candidate.facts
         members = self.membership.table.entries
         contents = self.decider.outcome.desired.contents if self.decider.outcome else None
         statuses, options = self.observer.check_statuses, contents.options if contents else {}
-        return CheckDetails(requests, statuses, self.overdue.out, members, self.catalog.claims, options)
+        return CheckDetails(facts, statuses, self.overdue.out, members, self.catalog.claims, options)
 
     @property
     def _stale_at(self) -> float | None:

@@ -58,7 +58,7 @@ class Weighting:
         clock: Callable[[], float],
     ) -> None:
         def services() -> tuple[ServiceSettings, ...]:
-            return rollout.last_good_or_candidate.table.services
+            return rollout.last_good_or_candidate.weighted
 
         self.weights: Mapping[str, Weights] = {}
         """The result for each service that uses zones, panic mode, slow start or ejection."""
@@ -67,6 +67,7 @@ class Weighting:
         self.outliers = OutlierWatch(services=services, changed=wake, clock=clock)
         self.lone_servers = LoneServers(
             services=lambda: rollout.last_good_or_candidate.services,
+            facts=lambda: rollout.last_good_or_candidate.facts,
             panic_modes=lambda: {name: each.panic_mode for name, each in self.weights.items()},
             changed=wake,
             own_check=own_check,
@@ -105,7 +106,7 @@ class Weighting:
     def _facts(self, outcome: Outcome) -> Iterator[Facts]:
         running, snapshot = self._haproxy.running, self._agent.snapshot
         tags = self._membership.tags_of(snapshot.agent) if snapshot else {}
-        for service, backend in zip(outcome.revision.table.services, outcome.desired.backends, strict=True):
+        for service, backend in zip(outcome.revision.weighted, outcome.desired.backends, strict=True):
             if not service.is_adjusted:
                 continue
             last = self.weights.get(service.name)
@@ -120,6 +121,7 @@ class Weighting:
                 zone=tags.get(service.prefer or "", ""),
                 zone_order=self.zone_watch.priorities_for(service),
                 outliers=self.outliers.ejected_in(service),
+                in_file=outcome.revision.facts[service.name],
                 ports=outcome.revision.ports,
             )
 
@@ -128,7 +130,7 @@ class Weighting:
             failing, last = len(each.panic_mode.failing), self.weights.get(service)
             is_more = failing > (len(last.panic_mode.failing) if last else 0)
             if is_more and failing >= WATCHED_SHARE * (each.panic_mode.passing + failing):
-                self.watch_until = now + each.facts.service.check.interval_s
+                self.watch_until = now + each.facts.in_file.check.interval_s
 
     @property
     def parked(self) -> Mapping[str, Mapping[str, None]]:
@@ -170,9 +172,9 @@ def _is_trial(action: Action, weights: Weights | None) -> bool:
 
 
 def _polls_s(weights: Weights, now: float) -> Iterator[float]:
-    check = weights.facts.service.check
-    if weights.facts.service.panic_ratio:
-        yield check.fast_interval_s * max(1, check.fall - 1)  # before the last servers go down
+    check, written = weights.facts.service.check, weights.facts.in_file.check
+    if weights.facts.service.panic_ratio:  # before the last servers go down, and no later than the settings ask
+        yield min(each.fast_interval_s * max(1, each.fall - 1) for each in (written, check))
     if (trial_s := weights.panic_mode.next_trial_s(now)) is not None:
         yield trial_s
     if weights.parked and not weights.fallbacks:

@@ -41,6 +41,7 @@ class _Count:
     id: str = field(default_factory=lambda: secrets.token_hex(4))
     nodes: set[str] = field(default_factory=set)
     pools: Mapping[str, set[str]] = field(default_factory=dict)
+    sticky: frozenset[str] = frozenset()
     responses: Responses = field(default_factory=Responses)
     pairs: dict[str, Pairs] = field(default_factory=dict)
     services: dict[str, Batches] = field(default_factory=dict)
@@ -67,7 +68,8 @@ class ReleaseWatches:
             pool for each in self._counts.values() if now < each.asked_at + SPLIT_FOR_S for pool in each.pools.values()
         ]
         self._steered = set().union(*pools)
-        self._steering = _split(scene, pools) if pools else NO_STEERING
+        sticky = frozenset[str]().union(*(each.sticky for each in self._counts.values()))
+        self._steering = _split(scene, pools, sticky) if pools else NO_STEERING
         return self._steering
 
     def _is_split(self, services: Collection[str]) -> bool:
@@ -92,6 +94,7 @@ class ReleaseWatches:
         if pools != count.pools or report.now >= count.asked_at + SPLIT_FOR_S:
             self.changed()
         self._counts[watch_id], count.asked_at, count.pools = count, report.now, pools
+        count.sticky = _sticky(report)
 
         services = set().union(*pools.values())
         if not count.has_begun:
@@ -104,7 +107,7 @@ class ReleaseWatches:
         for service, pool in pools.items():
             own = {key for key in new if key[0] == service}
             others = {key for key in count.responses.tally.accounts if key not in new and key[0] in pool}
-            if _sticky(report.services).isdisjoint(pool):
+            if count.sticky.isdisjoint(pool):
                 sides = count.responses.of(own), count.responses.of(others)
             else:
                 sides = count.pairs.setdefault(service, Pairs()).sides(count.responses, own, others)
@@ -120,16 +123,15 @@ def _figures(batches: Batches) -> Figures:
     )
 
 
-def _split(scene: Scene, pools: Collection[set[str]]) -> Steering:
-    sticky = _sticky(scene.services)
+def _split(scene: Scene, pools: Collection[set[str]], sticky: frozenset[str]) -> Steering:
     by_path = {service for pool in pools if not sticky.isdisjoint(pool) for service in pool}
     at_random = set().union(*pools) - by_path
     lots = (split.at_random(each.name, _weights(scene, each)) for each in scene.services if each.name in at_random)
     return Steering.joined((*lots, split.by_path(by_path)))
 
 
-def _sticky(services: Collection[ServiceSettings]) -> set[str]:
-    return {each.name for each in services if each.sticky}
+def _sticky(report: Report) -> frozenset[str]:
+    return frozenset(each.name for each in report.services if report.facts_of(each).keeps_clients)
 
 
 def _weights(scene: Scene, service: ServiceSettings) -> Mapping[str, int]:
@@ -149,10 +151,11 @@ def _servers_of(report: Report, paths: Collection[str]) -> Iterator[ServerKey]:
     for node, *services in (path.split("/") for path in paths):
         asked.setdefault(node, set()).update(services)
     ports = Ports(report.services)
+    of_http = [each for each in report.services if report.facts_of(each).mode == "http"]
     for name, entry in report.table.entries.items():
         only = asked.get(name, asked.get(entry.node))
         if only is not None and isinstance(member := entry.subject, Member):
-            meant = (each for each in report.services if each.mode == "http" and (not only or each.name in only))
+            meant = (each for each in of_http if not only or each.name in only)
             for service in (each for each in meant if each.matches(member.tags)):
                 yield from ((service.name, server) for server in ports.servers_of(member, service))
 

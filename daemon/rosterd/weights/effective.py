@@ -24,6 +24,7 @@ from math import fsum, inf
 from typing import Final, NamedTuple
 
 from rosterd.model import AdminState, Backend, Entry, Member, RunningServer, Server, ServerKey, Status
+from rosterd.model.backend_facts import BackendFacts
 from rosterd.model.layered import changed_keys, with_changes
 from rosterd.policy.candidates import Ports
 from rosterd.settings import ServiceSettings
@@ -38,8 +39,8 @@ FINE_WEIGHT: Final = 100
 
 MAX_STANDBY_SHARE: Final = 0.0075
 
-_DRAWS: Final = {"roundrobin": 1, "random": 2}
-"""For each algorithm that follows weights: how many servers it draws by weight, to take the least busy one."""
+_IGNORING_WEIGHTS: Final = frozenset({"leastconn", "first"})
+"""The algorithms that give an idle server of weight 1 as many requests as it can take."""
 
 _IN_ZONE: Final = frozenset({Status.ALIVE, Status.FAILED, Status.UNSEEN})
 """Members with these statuses belong to their zone, whether or not they serve."""
@@ -83,6 +84,7 @@ class Facts:
     outliers: Mapping[str, Ejection] = field(default_factory=dict)
     is_unattended: bool = False
     """The daemon stops: nothing may stay that only the daemon could undo."""
+    in_file: BackendFacts = field(default_factory=BackendFacts)
     ports: Ports | None = None
     """Says how many servers a member adds to the capacity of its zone; one each without it."""
 
@@ -220,14 +222,14 @@ def _has_plain_count(entry: Entry) -> bool:
 
 
 def _rules_of(facts: Facts) -> tuple[object, ...]:
-    return facts.service, facts.zone, facts.is_unattended
+    return facts.service, facts.in_file, facts.zone, facts.is_unattended
 
 
 def _panic_mode(facts: Facts, last: PanicMode, changed: frozenset[str], now: float) -> PanicMode:
     service, backend = facts.service, facts.backend
     if not service.panic_ratio or facts.is_unattended:
         return PanicMode()
-    interval_s = service.check.interval_s * backend.check_interval_factor
+    interval_s = facts.in_file.check.interval_s * backend.check_interval_factor
     checks = Checks(
         service.name, backend.by_name, facts.entries, facts.running, facts.answered, interval_s, facts.own_passing
     )
@@ -316,7 +318,7 @@ def _standby(
     standby = {kind for kind in counts if kind.is_ready and not scale.share_of(kind)}
     active = (kind for kind in counts if kind.is_ready and kind.is_up and kind not in standby)
     weight = sum(scale.weight_of(kind) * counts[kind] for kind in active)
-    draws = _DRAWS.get(facts.service.balance)
+    draws = _draws(facts.in_file.balance)
     room = int(MAX_STANDBY_SHARE * weight / draws) if draws else 0
     if draws and any(not kind.is_outlier for kind in standby):
         room = max(1, room)  # a healthy server that takes over at once is worth its few requests
@@ -326,6 +328,14 @@ def _standby(
     order = {kind: (kind.is_outlier, ranks.get(kind.zone, 0)) for kind in standby if not kind.is_down}
     best = nsmallest(room, ((order[kind], name) for name, kind in kinds.items() if kind in order)) if room else ()
     return scale._replace(standby_weight=0), frozenset(name for _, name in best)
+
+
+def _draws(balance: str) -> int:
+    """Return how many servers an algorithm draws by weight, to take the least busy one; 0 if it draws none."""
+    algorithm, _, argument = balance.removesuffix(")").partition("(")
+    if algorithm == "random":
+        return int(argument) if argument.isdecimal() else 2
+    return 0 if algorithm in _IGNORING_WEIGHTS else 1
 
 
 def _weighted(

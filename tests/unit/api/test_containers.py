@@ -62,7 +62,8 @@ def test_remedy_for_a_container_needs_no_serf(known, name, words):
 )
 def test_label_is_advised_only_where_it_sets_the_check(declared, setting):
     known = failing(CheckFailure.STATUS)
-    details = CheckDetails({"nodes": "GET /"}, members=known.table.entries, declared=declared)
+    facts = {"nodes": known.facts_of(known.services[0])}
+    details = CheckDetails(facts, members=known.table.entries, declared=declared)
     assert setting in explanation(replace(known, check_details=details), "app@web1")["reason"]
 
 

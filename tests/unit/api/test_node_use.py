@@ -9,8 +9,8 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd.api.node_use import CheckTiming, server_names, use_of
-from rosterd.model import ProxyOptions
+from rosterd.api.node_use import server_names, use_of
+from rosterd.model.backend_facts import BackendFacts, CheckFacts
 from rosterd.policy import PolicyInput, decide
 from rosterd.proxy.server_use import ServerStat, WorkerUse
 from rosterd.settings import PolicySettings
@@ -21,9 +21,9 @@ UP = ServerStat("nodes", "web-1", "UP", 100, 0, "L7OK", "200")
 
 
 def use(*stats, options=(), **report):
-    timing = CheckTiming({("nodes", "web-1"): options}, 60)
+    of_lines = {("nodes", "web-1"): options}
     running = replace(RUNNING, backends={"nodes": {"web-1": replace(SEEN, weight=100, up=True)}})
-    return use_of(replace(at_work(), running=running, **report), timing, [WorkerUse(1, False, stats)], "web-1", ())
+    return use_of(replace(at_work(), running=running, **report), of_lines, [WorkerUse(1, False, stats)], "web-1", ())
 
 
 @pytest.mark.parametrize("stats", [(), (replace(UP, status="DOWN"),), (replace(UP, weight=0),)])
@@ -50,7 +50,8 @@ def test_back_needs_more_than_being_up(changes, reason):
 def test_age_of_a_check_follows_the_server_line_and_a_check_that_hangs():
     assert use(UP).checked_s == 3
     assert use(UP, options=("check", "fastinter", "100ms", "inter", "1m")).checked_s == 90
-    assert use(replace(UP, check_status="* L7OK")).checked_s == 3 + 2 + 60
+    facts = {"nodes": BackendFacts(check=CheckFacts(timeout_s=60))}
+    assert use(replace(UP, check_status="* L7OK"), facts=facts).checked_s == 3 + 2 + 60
 
 
 def test_requests_on_a_node_before_its_agent_restarted_count():
@@ -75,6 +76,7 @@ def test_node_is_not_back_while_the_decision_still_drains_it(tags, is_back):
     [
         ("cookie", {}, 99, False),
         ("stick", {}, 99, False),
+        ("use-server", {}, 99, False),
         ("", {}, 1, True),
         ("cookie", {"unused_s": 10}, 99, True),
         ("cookie", {"is_addressed": False}, 99, True),
@@ -84,5 +86,13 @@ def test_node_is_not_back_while_the_decision_still_drains_it(tags, is_back):
 )
 def test_drained_server_is_idle_once_sticky_clients_stay_away(persistence, changes, reloaded_s, is_idle):
     stat = replace(ServerStat("nodes", "drained", "UP", 0, 0, is_addressed=True, unused_s=3), **changes)
-    workers, proxies = [WorkerUse(1, False, (stat,), 0, reloaded_s)], {"nodes": ProxyOptions(persistence=persistence)}
-    assert (use_of(at_work(), CheckTiming({}, 60), workers, "drained", (), proxies).not_idle == "") is is_idle
+    report = replace(at_work(), facts={"nodes": BackendFacts(persistence=persistence)})
+    use = use_of(report, {}, [WorkerUse(1, False, (stat,), 0, reloaded_s)], "drained", ())
+    assert (use.not_idle == "") is is_idle
+
+
+@pytest.mark.parametrize(("unused_s", "is_idle"), [(3, False), (10, True)])
+def test_server_in_maintenance_is_not_idle_while_persistence_leads_clients_to_it(unused_s, is_idle):
+    stat = ServerStat("nodes", "drained", "MAINT", 0, 0, is_addressed=True, unused_s=unused_s)
+    report = replace(at_work(), facts={"nodes": BackendFacts(persistence="cookie", ignores_down="option persist")})
+    assert (use_of(report, {}, [WorkerUse(1, False, (stat,))], "drained", ()).not_idle == "") is is_idle

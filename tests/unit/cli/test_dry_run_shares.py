@@ -11,8 +11,9 @@ import pytest
 from rosterd.cli.dry_run import with_shares
 from rosterd.model import AdminState, Backend, Desired, Nothing, Running, RunningServer, Runtime, Server, SetWeight
 from rosterd.reconcile.planning.diff import PlanningContext, compare
-from rosterd.settings import ServiceSettings
+from rosterd.settings import ServiceSettings, Settings
 from testbed.members import record, table_of
+from tests.support.rendering import EXTENDS, blueprint_of, compile_template
 
 WEB = Server("web", 1, IPv4Address("10.0.0.1"), 80, 100, AdminState.READY)
 UP = RunningServer("web", 1, WEB.address, 80, 100, AdminState.READY, up=True, checked=True)
@@ -20,12 +21,16 @@ NONE: Mapping[str, float] = {}
 STATUS = {"services": [{"name": "shop", "servers": [{"name": "web", "weight": 100}]}]}
 
 
+def revision_with(service):
+    return blueprint_of(Settings(services=(service,)), compile_template(EXTENDS, "test"))
+
+
 def plan(seen: RunningServer, settings: Mapping[str, float] = NONE, weight: int = 100) -> object:
     """Return the plan for a service with this server in HAProxy and this configured weight."""
     service = ServiceSettings.model_validate({"name": "shop", **settings})
     running = Running("3.0", 1, "a", {"shop": {"web": seen}}, {})
     desired = Desired("a", (Backend("shop", (replace(WEB, weight=weight),)),), "")
-    return compare(with_shares(desired, running, (service,), {}, STATUS), running, PlanningContext())
+    return compare(with_shares(desired, running, revision_with(service), {}, STATUS), running, PlanningContext())
 
 
 @pytest.mark.parametrize(
@@ -55,5 +60,5 @@ def test_measured_order_of_zones_is_no_difference() -> None:
     seen = {"us-2": replace(UP, name="us-2", weight=200), "us-1": replace(UP, name="us-1", weight=1)}
     running = Running("3.0", 1, "a", {"shop": seen}, {})
     desired = Desired("a", (Backend("shop", (near, far)),), "")
-    found = with_shares(desired, running, (service,), table_of(own).entries, status)
+    found = with_shares(desired, running, revision_with(service), table_of(own).entries, status)
     assert compare(found, running, PlanningContext()) == Nothing()

@@ -119,6 +119,7 @@ class TestStatus:
                     "rollback": None,
                     "maintenance": False,
                     "sticky": None,
+                    "server_maxconn": None,
                     "missing_auth_server": None,
                     "degraded": None,
                     "routing": {

@@ -24,7 +24,7 @@ from rosterd.weights.ejection import Ejection, Outliers
 from testbed.members import table_of
 from tests.support.deciding import web
 from tests.support.loop import no_round_trips
-from tests.support.rendering import WHOLE_TEMPLATE, blueprint_of, compile_template, outcome_of
+from tests.support.rendering import EXTENDS, blueprint_of, compile_template, outcome_of
 
 VIEW = PolicyInput(served={}, answering={}, health_score=0)
 ERROR = CheckFailure.STATUS
@@ -32,7 +32,7 @@ ERROR = CheckFailure.STATUS
 
 def service_with_failures(service: ServiceSettings, servers: int, failing: int) -> tuple[Weighting, Outcome]:
     """Return the weighting at 11.0 s, after some of the servers have failed, and the outcome that they belong to."""
-    blueprint = blueprint_of(Settings(services=(service,)), compile_template(WHOLE_TEMPLATE, "t.j2"))
+    blueprint = blueprint_of(Settings(services=(service,)), compile_template(EXTENDS, "t.j2"))
     outcome = outcome_of(table_of(*(web(number) for number in range(1, servers + 1))), blueprint, VIEW, 0)
     found = {
         each.name: RunningServer(

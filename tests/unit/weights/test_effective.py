@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.model import AdminState, Backend, Status
+from rosterd.model.backend_facts import BackendFacts
 from rosterd.model.layered import with_changes
 from rosterd.model.running import CheckFailure
 from rosterd.settings import ServiceSettings
@@ -21,7 +22,8 @@ EJECTION = Ejection(10.0, 10.0, 1.0)
 
 
 def with_settings(facts: Facts, **settings: object) -> Facts:
-    return replace(facts, service=facts.service.model_copy(update=settings))
+    service = facts.service.model_copy(update=settings)
+    return replace(facts, service=service, in_file=BackendFacts(balance=service.balance))
 
 
 def reasons(found: Weights) -> dict[str, Reason | None]:
@@ -84,6 +86,7 @@ def test_invariants_hold_after_each_change(steps: list, balance: str, zone: str)
         | {"balance": balance}
     )
     facts = Facts(service, Backend("web", ()), answered={("web", name) for name in NAMES}, zone=zone)
+    facts = replace(facts, in_file=BackendFacts(balance=balance))
     last, now = None, 0.0
     for name, its_zone, weight, state, status, failure, is_outlier, pause_s in steps:
         now += pause_s

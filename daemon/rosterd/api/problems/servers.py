@@ -66,11 +66,11 @@ def _of_machine(kind: Kind, service: str, rows: Sequence[wording.ServerRow], rea
     return Problem(kind, service, text, node=node, for_s=for_s, detail=detail, names=names)
 
 
-def _why_down(row: wording.ServerRow) -> str:
+def _why_down(row: wording.ServerRow, maxconn: int | None) -> str:
     """Return the reason, without a port that the name has: the servers of a range then have the same reason."""
     reason, port = wording.why_down(row), row["port"]
     if reason.startswith("probably overloaded"):
-        return f"{reason}; {wording.LIMIT_CONNECTIONS}"
+        return f"{reason}; {wording.limit_connections(maxconn)}"
     return reason.replace(f" on port {port}:", ":") if row["name"].endswith(f":{port}") else reason
 
 
@@ -80,7 +80,7 @@ def _by_problem(service: schema.Service) -> dict[tuple[Kind, str], list[wording.
     has_failures = wording.failed_in(service) > 0
     for row in wording.servers_of(service):
         if has_failures and _is_down(row) and not wording.is_on_standby(row):
-            groups.setdefault((kinds.DOWN, _why_down(row)), []).append(row)
+            groups.setdefault((kinds.DOWN, _why_down(row, service.get("server_maxconn"))), []).append(row)
         if (member := wording.as_member(row)) and (kept := member["kept"]):
             groups.setdefault((kinds.KEPT, REASONS.get(kept, kept)), []).append(row)
         if member and member.get("manual_state"):

@@ -57,7 +57,8 @@ def _outage(service: schema.Service, untagged: Sequence[str], *, has_fallback: b
         text = f"{name}: its containers were stopped, and clients get 503; {_how_to_forget(name)}"
         yield Problem(kinds.REMOVED, name, text, is_listed=has_none_up)
     elif has_none_up and service.get("overloaded") and states_in(service)["down"] and wording.is_down(service):
-        text = f"{name} has no server up, and is probably overloaded: {wording.LIMIT_CONNECTIONS}"
+        remedy = wording.limit_connections(service.get("server_maxconn"))
+        text = f"{name} has no server up, and is probably overloaded: {remedy}"
         yield Problem(kinds.OVERLOADED, name, text)
     elif has_none_up:
         kind = kinds.NOT_SERVING if wording.is_down(service) else kinds.NONE_CHECKED
@@ -149,7 +150,7 @@ def of_responses(status: schema.Facts) -> Iterator[Problem]:
         if degraded := service.get("degraded"):
             text = f"{service['name']}: more than {degraded['limit'] * 100:g}% of its requests get a 5xx response"
             if service.get("overloaded"):
-                text += f", and it is probably overloaded: {wording.LIMIT_CONNECTIONS}"
+                text += f", and it is probably overloaded: {wording.limit_connections(service.get('server_maxconn'))}"
             yield Problem(kinds.DEGRADED, service["name"], text, detail=f"{degraded['error_ratio']:.0%}")
 
 

@@ -54,6 +54,8 @@ class Kind(Enum):
     TAG_WITHOUT_DEFAULT = "tag-without-default", WARNING, "templates.md#tags-of-members"
     MISSING_COOKIE = "missing-cookie", WARNING
     DRAIN_CUTS_REQUESTS = "drain-cuts-requests", WARNING, "traffic.md#a-templates-own-cookie"
+    LEAVE_FAILS_REQUESTS = "leave-fails-requests", WARNING, "traffic.md#a-templates-own-cookie"
+    STATIC_WEIGHTS = "static-weights", WARNING, "templates.md#balancing-by-a-hash"
     UNSTABLE_HASH = "unstable-hash", WARNING, "templates.md#balancing-by-a-hash"
     JOIN_RELOADS = "join-reloads", WARNING, "limits.md#options-of-a-server"
     JOIN_FAILS = "join-fails", WARNING
@@ -83,9 +85,9 @@ class Kind(Enum):
 
     # Notes
     MISSING_SECRET = "missing-secret", NOTE
+    CONTRADICTED_SETTING = "contradicted-setting", NOTE
     SLOW_RENDER = "slow-render", NOTE, "templates.md#text-that-depends-on-which-servers-there-are"
     UNWATCHED = "unwatched", NOTE, "../guide/alerts.md#watch-your-whole-configuration"
-    CONTRADICTED_SETTING = "contradicted-setting", NOTE
 
     def __init__(self, public_id: str, level: Level, page: str = "") -> None:
         self.id = public_id

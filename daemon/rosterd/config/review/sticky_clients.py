@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from rosterd.config.review.finding import Finding
 from rosterd.config.review.kinds import Kind
 from rosterd.config.review.servers import members, name_of
+from rosterd.model.backend_facts import BackendFacts
 from rosterd.proxy.config_text.proxies import Proxy
 from rosterd.proxy.runtime_api.master import Version
 from rosterd.settings import ServiceSettings
@@ -47,6 +48,26 @@ def cutting_drains(proxy: Proxy, service: ServiceSettings) -> Iterator[Finding]:
             "remove one of the two",
             proxy.head.heading,
         )
+
+
+def failing_leaves(proxy: Proxy, service: ServiceSettings, facts: BackendFacts, drain_s: float) -> Iterator[Finding]:
+    """Yield a finding if a line keeps rosterd from moving the sticky clients of a leaving server."""
+    if facts.mode != "http" or not facts.persistence or not service.match:
+        return
+    if facts.ignores_down:
+        cause, line = facts.ignores_down, proxy.all(*facts.ignores_down.split())[-1]
+    elif facts.cuts_sessions and service.sticky != "cookie":  # with that key, `cutting_drains` has the finding
+        lines = (*proxy.all("default-server"), *members(proxy))
+        cause, line = "on-marked-down shutdown-sessions", next(each for each in lines if "on-marked-down" in each.words)
+    else:
+        return
+    yield Finding(
+        Kind.LEAVE_FAILS_REQUESTS,
+        f"in {proxy.title}, a machine that leaves gets the requests of its sticky clients for up to {drain_s:g} s, "
+        f"and those that are then running fail, because of `{cause}`",
+        "remove it, and a leave fails no request",
+        line.text,
+    )
 
 
 def moving_clients(proxy: Proxy, service: ServiceSettings, version: Version) -> Iterator[Finding]:

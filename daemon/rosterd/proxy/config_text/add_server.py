@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from rosterd.model import Options, ParsedConfig, ProxyOptions
+from rosterd.proxy.config_text.backend_facts import is_dynamic
 from rosterd.proxy.config_text.lines import unquoted
 from rosterd.proxy.runtime_api.actions import MAX_OPTIONS, is_word
 from rosterd.proxy.runtime_api.master import (
@@ -43,9 +44,6 @@ check of a server that was added at run time never does so by itself."""
 
 _PROXY_FIELDS = frozenset({"send-proxy-v2-ssl", "send-proxy-v2-ssl-cn", "proxy-v2-options"})
 """With one of these options, the check of a line sends a PROXY header even after `no-send-proxy-v2`."""
-
-_DYNAMIC_BALANCE = frozenset({"roundrobin", "leastconn", "first", "random"})
-_STATIC_BALANCE = frozenset({"static-rr"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,11 +156,9 @@ def _option_obstacles(options: Options, version: tuple[int, int]) -> Iterator[st
 
 
 def _balance_obstacle(proxy: ProxyOptions) -> str:
-    algorithm = proxy.balance.partition("(")[0]
-    if not algorithm or algorithm in _DYNAMIC_BALANCE:
+    if is_dynamic(proxy):
         return ""
-    if algorithm in _STATIC_BALANCE:
+    algorithm = proxy.balance.partition("(")[0]
+    if algorithm == "static-rr":
         return f"'balance {algorithm}' takes no servers at run time"
-    if proxy.hash_type != "consistent":
-        return f"'balance {algorithm}' takes servers at run time only with 'hash-type consistent'"
-    return ""
+    return f"'balance {algorithm}' takes servers at run time only with 'hash-type consistent'"

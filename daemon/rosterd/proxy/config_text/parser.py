@@ -17,7 +17,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Se
 from dataclasses import dataclass
 from functools import lru_cache
 from hashlib import blake2b
-from itertools import chain, pairwise, takewhile
+from itertools import chain, takewhile
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -43,7 +43,7 @@ from rosterd.proxy.config_text.lines import (
     section_of,
     template_numbers,
 )
-from rosterd.proxy.config_text.steering_lines import is_use_server
+from rosterd.proxy.config_text.steering_lines import is_force_persist, is_use_server
 from rosterd.proxy.config_text.wait_lines import is_wait_listener, wait_server_at_run_time
 from rosterd.proxy.runtime_api.responses import Recent
 from rosterd.proxy.runtime_api.worker import MARK
@@ -57,8 +57,8 @@ _NO_OPTIONS = ProxyOptions()
 _AFFECTING_SERVERS = frozenset({"server", "default-server", "balance", "hash-type", "cookie"})
 """Lines that affect how a server is added. Only HAProxy knows whether a line under `.if` applies."""
 
-_USUAL_PATH = re.compile(r',"(/[^"]*)"\)\]$')
-"""The default of the lookup by which the shipped template gives a single server another check."""
+_WITH_ONE_VALUE = frozenset({"mode", "balance", "hash-type"})
+"""Lines of which the last one counts."""
 
 _AFFECTING_CHECKS = frozenset(
     {"mode", "source", "http-check", "tcp-check", "external-check", "use-fcgi-app", "defaults", "backend", "listen"}
@@ -67,7 +67,7 @@ _AFFECTING_CHECKS = frozenset(
 
 _WITH_OPTIONS = frozenset(
     {"default-server", "balance", "hash-type", "cookie", "stick", "option", "no", "default", "timeout"}
-).union(_AFFECTING_CHECKS - SECTIONS)
+).union(_AFFECTING_CHECKS - SECTIONS, ("use-server", "force-persist", "persist"))
 """Lines that may change the `ProxyOptions` of a section."""
 
 
@@ -94,7 +94,7 @@ def sections_of(text: str) -> Iterator[tuple[int, Section]]:
 
 def _options_at_end(inherited: ProxyOptions, written: SectionText, first: int) -> ProxyOptions:
     *_, (_, options) = Section(written, inherited).lines(first)
-    return options
+    return options._replace(inherited_check_lines=len(options.check_lines))
 
 
 @lru_cache(maxsize=1000)  # services have most lines in common, and then share their options
@@ -107,6 +107,7 @@ def _with_line(
         line = " ".join((".if", *written) if is_conditional else written)
         options = options._replace(check_lines=(*options.check_lines, line))
         options = _with_check(options, all_words, is_conditional=is_conditional)
+    options = _with_certainty(options, all_words, is_conditional=is_conditional)
     options = _with_routing(options, all_words, is_conditional=is_conditional)
     return _with_setting(options, written, all_words, is_conditional=is_conditional)
 
@@ -118,22 +119,39 @@ def _with_check(options: ProxyOptions, words: Sequence[str], *, is_conditional: 
             return options._replace(external_check=True)
         case ["option", *_] if not is_conditional:
             return options._replace(external_check=False)
-        case ["timeout", "check", duration]:
-            return options._replace(check_timeout=duration)
         case _:
             return options
+
+
+def _with_certainty(options: ProxyOptions, words: Sequence[str], *, is_conditional: bool) -> ProxyOptions:
+    keyword = words[0]
+    if keyword in _WITH_ONE_VALUE:
+        is_uncertain = is_conditional or any("$" in word for word in words[1:2])
+        uncertain = options.uncertain | {keyword} if is_uncertain else options.uncertain - {keyword}
+        return options._replace(uncertain=uncertain)
+    if is_conditional and keyword in ("server", "default-server"):
+        return options._replace(uncertain=options.uncertain | {keyword})
+    return options
 
 
 def _with_routing(options: ProxyOptions, words: Sequence[str], *, is_conditional: bool) -> ProxyOptions:
+    """Apply a line that chooses among the servers. The lines by which rosterd itself chooses one do not count."""
     match words:
         case ["option", "allbackups"] if not is_conditional:
-            return options._replace(all_backups=True)
+            options = options._replace(all_backups=True)
         case ["no" | "default", "option", "allbackups"]:
-            return options._replace(all_backups=False)
-        case ["cookie", *_] | ["stick", "on" | "match", *_]:
-            return options._replace(persistence=words[0])
-        case _:
-            return options
+            options = options._replace(all_backups=False)
+        case ["cookie", *_] | ["stick", "on" | "match", *_] | ["persist", *_]:
+            options = options._replace(persistence=words[0])
+        case ["use-server", *_] if not is_use_server(words):
+            options = options._replace(persistence=options.persistence or words[0])
+        case ["force-persist", *_] if not is_force_persist(words):
+            options = options._replace(forces_persistence=True)
+        case ["option", "persist"]:
+            options = options._replace(option_persist=True)
+        case ["no" | "default", "option", "persist"] if not is_conditional:
+            options = options._replace(option_persist=False)
+    return options
 
 
 def _with_setting(
@@ -152,16 +170,6 @@ def _with_setting(
             options = options._replace(hash_type=method)
         case ["cookie", _, *words]:
             options = options._replace(dynamic_cookie="dynamic" in words)
-        case ["option", "httpchk", *words]:
-            request = words[:2] if len(words) > 1 else ("OPTIONS", *(words or "/"))
-            options = options._replace(check_request=" ".join(request))
-        case ["http-check", "send", *words] if options.check_request:
-            given, (method, path) = dict(pairwise(words)), options.check_request.split(" ", 1)
-            if looked_up := _USUAL_PATH.search(given.get("uri-lf", "")):
-                path = looked_up[1]
-            options = options._replace(check_request=f"{given.get('meth', method)} {given.get('uri', path)}")
-        case ["option", "tcp-check"]:
-            options = options._replace(check_request="")
     return options
 
 
@@ -175,7 +183,7 @@ def _affects_checks(words: Sequence[str]) -> bool:
             return words[0] in _AFFECTING_CHECKS
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, weakref_slot=True)
 class ParsedSection:
     """A section's share of a `ParsedConfig`. `digest` covers all of its lines, also those of members' servers."""
 

@@ -16,6 +16,7 @@ from rosterd.model.running import WAIT_SERVER
 from rosterd_node.server_keywords import is_any_on
 
 USE_SERVER: Final = "use-server %[var(txn.use_server)]"
+_FORCE_PERSIST: Final = "force-persist if { var(txn.use_server) -m found }"
 _ROUTE: Final = "use_backend rosterd:switch"
 
 _KEPT_VARIABLES: Final = "use_server|service|client|prefix|path|may_go|no_sni"
@@ -32,6 +33,10 @@ _CHOOSES_SERVER: Final = re.compile(r"(cookie|stick|use-server|persist) ")
 
 def is_use_server(words: Sequence[str]) -> bool:
     return " ".join(words[:2]) == USE_SERVER
+
+
+def is_force_persist(words: Sequence[str]) -> bool:
+    return " ".join(words) == _FORCE_PERSIST
 
 
 def why_no_fallback(config: ParsedConfig, service: str) -> str:

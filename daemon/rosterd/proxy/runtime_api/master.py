@@ -103,6 +103,9 @@ DEFAULTS_SINCE: Mapping[str, Version] = {"sni-auto": (3, 3), "check-sni-auto": (
 """Options that are the default since that version, and that `add server` then refuses."""
 
 
+RANDOM_BY_DEFAULT_SINCE: Version = (3, 3)
+"""In older versions, a backend without `balance` uses round robin."""
+
 BACKENDS_SINCE: Version = (3, 4)
 """Older versions make and remove no backend at run time."""
 

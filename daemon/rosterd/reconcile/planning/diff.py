@@ -10,7 +10,7 @@ not a difference. A change that this HAProxy cannot take at run time is a reason
 - A server whose check hangs although it responds again is removed and added anew: nothing else ends that check.
 - A new server with a manual state gets its weight in the step after that state, so that no request reaches it.
 - A server is removed in steps: weight 0, maintenance, deletion. The last two wait for its requests to finish, up to the
-  drain deadline.
+  drain deadline. Where requests would go on coming at weight 0, maintenance follows at once: see `backend_facts`.
 - A server that is to be removed keeps its traffic while no other one serves and one is about to. Any larger minimum is
   the business of `policy`.
 - An enabled agent check controls weight and state. It is disabled before a server is taken out, since it would undo
@@ -55,6 +55,7 @@ from rosterd.model import (
     SetWeight,
     Wait,
 )
+from rosterd.model.backend_facts import BackendFacts
 from rosterd.model.members_only import MembersOnly
 from rosterd.proxy.config_text import add_server
 from rosterd.proxy.runtime_api.actions import MAX_OPTIONS
@@ -102,6 +103,7 @@ class PlanningContext:
     """Services to which the coming reload adds static servers."""
     cookies: Container[str] = ()
     """Services whose servers keep their clients at weight 0, so that only maintenance drains them."""
+    facts: Mapping[str, BackendFacts] = field(default_factory=dict)
     returning: Container[ServerKey] = ()
     """Servers that leave maintenance as up, since a deploy has only kept them behind a new version."""
     own_checks: OwnChecks | None = None
@@ -129,7 +131,7 @@ def state_in_haproxy(server: Server) -> AdminState:
 
 
 class RuntimeStep:
-    """Builds one step: `actions`, what they wait for, and `reasons` to reload. `running` has no static servers."""
+    """Builds one step: `actions`, what they wait for, and `reasons` to reload."""
 
     def __init__(
         self, desired: Desired, running: Running, context: PlanningContext, reasons: tuple[Reason, ...]
@@ -143,7 +145,9 @@ class RuntimeStep:
         self._passed: list[AddServer] = []
         self._config_differs = bool(reasons)
         self._desired = desired
-        self._running = running
+        self._static = desired.contents.template_servers if desired.contents else {}
+        self._with_static = running.backends
+        self._running = context.members_only.of(running, self._static)
         self._context = context
 
     def take(self) -> None:
@@ -171,13 +175,15 @@ class RuntimeStep:
             returning = (found[name] for name in forced.get(backend.service, ()) if name in found)
             is_awaited = backend.service in self._context.awaited or any(not each.up for each in returning)
             stay = _stay(backend, found, is_awaited=is_awaited)
+            has_leavers = any(name not in wanted for name in names)
+            by_maintenance = has_leavers and self._leaves_by_maintenance(backend)
             for name in sorted(stay.union(name for name in names if name in found)):
                 if name in stay:
                     self.waits.append(Wait(backend.service, name, REPLACEMENT))
                 elif name in wanted:
                     self._update(backend.service, wanted[name], found[name])
                 else:
-                    self._remove_step(backend.service, found[name])
+                    self._remove_step(backend.service, found[name], by_maintenance=by_maintenance)
         self.actions += (RemoveProbe(*key) for key in sorted(self._unused_probes))
         # Additions come last, because they are slow, and a drain is more urgent. Those that serve at once lead them.
         first_addition = len(self.actions)
@@ -340,7 +346,8 @@ class RuntimeStep:
 
     def _probe(self, service: str, server: Server, waited_s: float) -> None:
         addition = add_server.addition(self._desired.contents, service, server.name, self._running.version)
-        options = probes.options_of(addition.options, has_cookies=service in self._context.cookies)
+        proxy = self._desired.contents.proxies.get(service) if self._desired.contents else None
+        options = probes.options_of(addition.options, has_cookies=proxy is not None and proxy.dynamic_cookie)
         if addition.obstacle or len(options) > MAX_OPTIONS:
             return
         steps = probes.next_steps(service, server, options, self._running.probes.get((service, server.name)), waited_s)
@@ -353,7 +360,24 @@ class RuntimeStep:
 
     # --- servers to remove -----------------------------------------------------------------------------------------
 
-    def _remove_step(self, service: str, server: RunningServer) -> None:
+    def _leaves_by_maintenance(self, backend: Backend) -> bool:
+        """Return whether the leaving servers go into maintenance at once.
+
+        The last server does not: its sticky clients have nowhere to go, and HAProxy 3.2 fails its queued requests.
+        """
+        service, facts = backend.service, self._context.facts.get(backend.service)
+        if service in self._context.cookies:
+            return True
+        if facts is None or not facts.leaves_by_maintenance:
+            return False
+
+        def stays(name: str) -> bool:
+            wanted = backend.by_name.get(name)
+            return _takes_traffic(wanted) if wanted else (service, name) in self._static
+
+        return any(each.serves and stays(name) for name, each in self._with_static.get(service, {}).items())
+
+    def _remove_step(self, service: str, server: RunningServer, *, by_maintenance: bool) -> None:
         name = server.name
         sessions = self._running.sessions.get((service, name))
         is_late = (
@@ -362,7 +386,7 @@ class RuntimeStep:
         if server.agent is AgentCheck.ON:
             self._disable_agent(service, server)
             self.waits.append(Wait(service, name, "running requests"))
-        elif service in self._context.cookies and server.state is not AdminState.MAINT:
+        elif by_maintenance and server.state is not AdminState.MAINT:
             self._take_out(service, name)
             self.waits.append(Wait(service, name, "running requests"))
         elif server.weight > 0 and server.state is AdminState.READY:
@@ -448,10 +472,9 @@ def compare(
     part of the configuration, and are not compared here.
     """
     found = structure_reasons(desired, running) if text is None else text
-    own = desired.contents.template_servers if desired.contents else {}
-    running = (context.members_only if context else MembersOnly()).of(running, own)
     if context is None:
-        reasons = (*found, *_all_reasons(desired, running))
+        own = desired.contents.template_servers if desired.contents else {}
+        reasons = (*found, *_all_reasons(desired, MembersOnly().of(running, own)))
         return Reload(reasons) if reasons else Nothing()
     step = RuntimeStep(desired, running, context, found)
     step.take()

@@ -33,6 +33,7 @@ from rosterd.model import (
     Runtime,
     ServerKey,
 )
+from rosterd.model.backend_facts import BackendFacts
 from rosterd.model.layered import changed_keys
 from rosterd.model.members_only import MembersOnly
 from rosterd.proxy.config_text.host_map import host_changes
@@ -91,6 +92,7 @@ class PlannerInput:
     """Reasons that back off, so that no step may count on their reload."""
     cookies: frozenset[str] = frozenset()
     """The services that are sticky by cookie."""
+    facts: Mapping[str, BackendFacts] = field(default_factory=dict)
     returning: frozenset[ServerKey] = frozenset()
 
 
@@ -172,7 +174,7 @@ def _plan(
         check_s = proxy.health_check_spread_s + CHECK_LATE_S
         awaited = _awaited(desired, running) if reasons else frozenset()
         context = replace(inputs.seen, drain_s=proxy.drain_timeout_s, check_s=check_s, closed=closed, awaited=awaited)
-        context = replace(context, cookies=inputs.cookies, returning=inputs.returning)
+        context = replace(context, cookies=inputs.cookies, facts=inputs.facts, returning=inputs.returning)
         alpn_checks = AlpnChecks(running, inputs.text)
         context = replace(context, lost=alpn_checks.restartable(context.lost))
         plan = alpn_checks.guarded(compare(desired, running, context, reasons))
@@ -456,6 +458,8 @@ class Planner:
         plan = planned.plan
         if plan is None or inputs.on_trial or inputs.reload_anyway:
             return planned
+        if isinstance(plan, Runtime) and self._survivors.have_refusals:
+            return planned  # a new worker refuses a command only once it has got it
         survivors = self._survivors.among(plan.reasons if isinstance(plan, Reload) else (), inputs.desired, now)
         if not survivors:
             return planned
@@ -511,6 +515,7 @@ class Planner:
             running=worker.running,
             settings=outcome.revision.settings,
             cookies=outcome.revision.cookies,
+            facts=outcome.revision.facts,
             returning=outcome.revision.steering.returning,
             text=self._text,
             seen=PlanningContext(

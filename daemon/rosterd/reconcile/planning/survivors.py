@@ -11,7 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final
 
-from rosterd.model import Desired, Reason
+from rosterd.model import Desired, Reason, ReasonKind
 
 FIRST_RETRY_S: Final = 60.0
 MAX_RETRY_S: Final = 3600.0
@@ -48,6 +48,12 @@ class Survivors:
             self._retry_at = now
         return tuple(replace(reason, has_survived=True) for reason in reasons if reason in known.reasons)
 
+    @property
+    def have_refusals(self) -> bool:
+        """True if a refused command has caused the last reload, or has survived one."""
+        reasons = (reason for each in (self._unjudged, self._survived) if each for reason in each.reasons)
+        return any(reason.kind is ReasonKind.COMMAND_REJECTED for reason in reasons)
+
     def are_held(self, now: float) -> bool:
         return now < self._retry_at
 
@@ -57,7 +63,8 @@ class Survivors:
         again = (reloaded.reasons | before).intersection(reasons)
         if not again or not _has_frame_of(desired, reloaded.desired):
             return
-        if not desired.has_text_of(reloaded.desired):  # a member has changed meanwhile, which may be the new cause
+        # Only the texts are compared, since a plan has effective weights and a reload the configured ones.
+        if desired.text != reloaded.desired.text:  # a member has changed meanwhile, which may be the new cause
             again &= before
         self._survived = _Reloaded(again, desired)
         self._wait_s = min(2 * self._wait_s or FIRST_RETRY_S, MAX_RETRY_S)

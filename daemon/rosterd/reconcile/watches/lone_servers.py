@@ -7,7 +7,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from rosterd.config.service_facts import as_checked
 from rosterd.model import Server, ServerKey
+from rosterd.model.backend_facts import BackendFacts
 from rosterd.proxy.own_check import OwnCheck
 from rosterd.settings import ServiceSettings
 from rosterd.system.event_loop import pause
@@ -25,6 +27,7 @@ class LoneServers:
     """
 
     services: Callable[[], tuple[ServiceSettings, ...]]
+    facts: Callable[[], Mapping[str, BackendFacts]]
     panic_modes: Callable[[], Mapping[str, PanicMode]]
     changed: Callable[[], object]
     own_check: OwnCheck
@@ -39,7 +42,8 @@ class LoneServers:
         panic_modes, found = self.panic_modes(), dict[ServerKey, tuple[Server, ServiceSettings]]()
         for service in self.services():
             if (panic_mode := panic_modes.get(service.name)) and (name := panic_mode.lone_server):
-                found[service.name, name] = panic_mode.checks.servers[name], service
+                checked = as_checked(service, self.facts()[service.name])
+                found[service.name, name] = panic_mode.checks.servers[name], checked
         results = await asyncio.gather(*(self.own_check(server, service) for server, service in found.values()))
         passing = frozenset(key for key, result in zip(found, results, strict=True) if result)
         if passing != self.passing:

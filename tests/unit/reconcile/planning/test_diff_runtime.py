@@ -35,7 +35,8 @@ from rosterd.model import (
     SetState,
     SetWeight,
 )
-from rosterd.model.running import CheckFailure, Probe, ProbeResult
+from rosterd.model.backend_facts import BackendFacts
+from rosterd.model.running import WAIT_SERVER, CheckFailure, Probe, ProbeResult
 from rosterd.proxy.runtime_api.actions import lines_of
 from rosterd.reconcile.planning.diff import (
     FIRST_CHECK,
@@ -110,6 +111,27 @@ def test_plan_that_only_waits_does_not_act() -> None:
 # --- sticky cookies ---------------------------------------------------------------------------------------------
 
 COOKIES = PlanningContext(100.0, DRAIN_S, cookies={"nodes"})
+
+
+@pytest.mark.parametrize(
+    ("other", "wanted", "is_taken_out"),
+    [
+        (shown(server(1)), [server(1)], True),
+        (replace(shown(server(1)), name="static"), [], True),
+        (replace(shown(server(1)), name=WAIT_SERVER), [], False),
+        (shown(server(1), up=False, check_failure=CheckFailure.REFUSED), [server(1)], False),
+        (shown(server(1)), [server(1, 0, DRAIN)], False),
+        (shown(server(1)), [], False),
+    ],
+    ids=["member", "static", "wait server", "down", "drains too", "leaves too"],
+)
+def test_leaver_with_sticky_clients_goes_into_maintenance_while_another_server_stays(other, wanted, is_taken_out):
+    context = PlanningContext(100.0, DRAIN_S, facts={"nodes": BackendFacts(leaves_by_maintenance=True)})
+    goal, static = desired(*wanted), dict.fromkeys([("nodes", "static"), ("nodes", WAIT_SERVER)])
+    goal = replace(goal, contents=replace(goal.contents, template_servers=static))
+    planned = actions(compare(goal, running(other, shown(server(2))), context))
+    assert SetWeight("nodes", "web-2", 0) in planned
+    assert (SetState("nodes", "web-2", MAINT) in planned) is is_taken_out
 
 
 def test_drained_server_with_cookies_returns_as_down() -> None:
