@@ -59,7 +59,7 @@ SECTIONS = (
     Section("force-persist", (*TABLE, "force-persist if METH_POST"), leave_cuts=True),
     Section("shutdown-sessions", TABLE, "on-marked-down shutdown-sessions", leave_cuts=True),
     Section("cookie", (COOKIE,), WITH_COOKIE, joins_at_run_time=COOKIE_AT_RUN_TIME),
-    Section("source", ("balance source",), keys={"error_limit": 0.2}, joins_at_run_time=NEVER),
+    Section("source", ("balance source",), keys={"error_limit": 0.2, "weight": 1}, joins_at_run_time=NEVER),
     Section("static-rr", ("balance static-rr",), keys={"prefer": "zone"}, joins_at_run_time=NEVER),
     Section("prefer-last-server", ("option prefer-last-server", "retries 2", "option redispatch"), "inter 1000"),
     Section(

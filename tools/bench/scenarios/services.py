@@ -9,8 +9,11 @@ ends with the new service's first response.
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 
+from testbed.releases import PRESENT, Release
 from tools.bench.children import WEB_PORT
 from tools.bench.contenders.shipped import master_reloads
 from tools.bench.figures import Figures, rounded, spread
@@ -50,17 +53,24 @@ def settings_of(text: str, services: int) -> str:
     return "".join((text.partition("[[services]]")[0], *sections))
 
 
+def add_by_edit(place: Place, name: str) -> float:
+    """Add a service to the settings, and return the time until its first response."""
+    cluster = place.cluster
+    (server,) = cluster.new_web_servers(1)
+    cluster.agent.join(server, app=name)
+    place.settle()
+    edit = partial(cluster.daemon.add_settings, service_text(name, name, f'"{host_of(name)}"'))
+    took_s = timed(edit, partial(until_first_response, cluster.target, host_of(name), server))
+    place.settle()
+    return took_s
+
+
 def _new_services(place: Place) -> Figures:
     """Add services in turn by an edit and by a member's tags, and return the times until their first responses."""
     cluster, reloads = place.cluster, master_reloads(place.cluster.haproxy)
     took: dict[str, list[float]] = {"edit": [], "tag": []}
     for number in range(place.bench.of(5, 1)):
-        name, (server,) = f"added{number}", cluster.new_web_servers(1)
-        cluster.agent.join(server, app=name)
-        place.settle()
-        edit = partial(cluster.daemon.add_settings, service_text(name, name, f'"{host_of(name)}"'))
-        took["edit"].append(timed(edit, partial(until_first_response, cluster.target, host_of(name), server)))
-        place.settle()
+        took["edit"].append(add_by_edit(place, f"added{number}"))
         took["tag"].append(declare(cluster, f"declared{number}"))
     figures: Figures = {"new_service_reloads": master_reloads(cluster.haproxy) - reloads}
     for kind, times in took.items():
@@ -68,16 +78,23 @@ def _new_services(place: Place) -> Figures:
     return figures
 
 
-def _among(size: int, bench: Bench) -> Results:
+@contextmanager
+def started_with(size: int, bench: Bench, release: Release = PRESENT) -> Iterator[tuple[Place, float]]:
+    """Yield a balancer with this number of services, and the duration of its start."""
     services = bench.of(size, min(size, _QUICK_SIZE))
-    with played_cluster(bench.folder(), 0) as cluster:
+    with played_cluster(bench.folder(), 0, release=release) as cluster:
         settings, place = cluster.daemon.settings, Place(bench, cluster)
         settings.write_text(settings_of(settings.read_text(encoding="utf-8"), services) + DECLARED, encoding="utf-8")
         for app in dict.fromkeys(app_of(number, services) for number in range(services)):
             cluster.agent.join(*cluster.new_web_servers(SERVERS), app=app)
         begin = time.monotonic()
         cluster.daemon.start_both()
-        figures: Figures = {"cold_start_s": rounded(time.monotonic() - begin)}
+        yield place, time.monotonic() - begin
+
+
+def _among(size: int, bench: Bench) -> Results:
+    with started_with(size, bench) as (place, start_s):
+        figures: Figures = {"cold_start_s": rounded(start_s)}
         return {f"services_{size}": figures | _new_services(place)}
 
 

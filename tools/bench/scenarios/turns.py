@@ -1,6 +1,6 @@
-"""turns: a join among 10,000 members, beside earlier releases.
+"""turns: a join among 10,000 members and an edit among 1,000 services, beside earlier releases.
 
-Each version has a balancer of its own. They take turns for every join, since the machine's speed varies.
+Each version has a balancer of its own. They take turns for every change, since the machine's speed varies.
 """
 
 from __future__ import annotations
@@ -10,16 +10,35 @@ from contextlib import ExitStack
 from functools import partial
 
 from tools.bench.at_rest import SETTLE_S
-from tools.bench.figures import spread
+from tools.bench.figures import Figures, spread
 from tools.bench.place import Place, timed
 from tools.bench.scenarios.scale import started
 from tools.bench.scenarios.scenario import Bench, Results, Scenario
+from tools.bench.scenarios.services import SIZES, add_by_edit, started_with
 from tools.bench.versions import versions_for
 
 _PAUSE_S = 0.15
 
 
 def _of_rosterd(bench: Bench) -> Results:
+    joins, edits = _joins(bench), _edits(bench)
+    return {f"turns/{name}": joins[name] | edits[name] for name in joins}
+
+
+def _edits(bench: Bench) -> dict[str, Figures]:
+    with ExitStack() as stack:
+        places: dict[str, Place] = {}
+        for name, release in versions_for(bench, "turns").items():
+            places[name], _ = stack.enter_context(started_with(SIZES[-1], bench, release))
+            places[name].settle()
+        took: dict[str, list[float]] = {name: [] for name in places}
+        for number in range(bench.of(9, 1)):
+            for name, place in places.items():
+                took[name].append(add_by_edit(place, f"added{number}"))
+        return {name: spread(times, 0.5, prefix="edit_") for name, times in took.items()}
+
+
+def _joins(bench: Bench) -> dict[str, Figures]:
     members, joins = bench.of(10_000, 10), bench.of(100, 3)
     with ExitStack() as stack:
         places: dict[str, Place] = {}
@@ -34,7 +53,7 @@ def _of_rosterd(bench: Bench) -> Results:
                 took[name].append(_join(place, nodes[name][number]))
                 time.sleep(_PAUSE_S)
         return {
-            f"turns/{name}": {**spread(took[name], 0.5, 0.9, prefix="join_"), "version": place.cluster.daemon.version()}
+            name: {**spread(took[name], 0.5, 0.9, prefix="join_"), "version": place.cluster.daemon.version()}
             for name, place in places.items()
         }
 
@@ -44,5 +63,5 @@ def _join(place: Place, node: str) -> float:
 
 
 SCENARIO = Scenario(
-    words=("turns",), results=("turns",), runs={"rosterd": _of_rosterd}, limit_s=240, takes_releases=True
+    words=("turns",), results=("turns",), runs={"rosterd": _of_rosterd}, limit_s=600, takes_releases=True
 )
