@@ -8,6 +8,7 @@ from typing import Final
 REASONS: Final[Mapping[str, str]] = {
     "failed": "its member has failed",
     "unseen": "the Serf agent does not list its member",
+    "enabled": "its member has left, but it was enabled manually",
     "quarantined": "its member has invalid tags",
     "overdue": "its member is gone, but fewer than min_servers others are healthy",
     "left": "its member has left, but no other server is healthy",

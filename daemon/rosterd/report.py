@@ -17,6 +17,7 @@ from rosterd.model.changed_files import ChangedFile, RequestedReloads
 from rosterd.model.fingerprint import Generation
 from rosterd.model.member import BlockedUdp, HostProblem, MissingNode
 from rosterd.policy import NO_DECISION, Decision, PolicyInput
+from rosterd.reconcile.away_servers import Absence
 from rosterd.reconcile.health import CheckDetails, Health
 from rosterd.reconcile.manual_notes import ManualNote
 from rosterd.reconcile.overload import OVERLOADED
@@ -116,6 +117,8 @@ class Report:
     missing_nodes: tuple[MissingNode, ...] = ()
     manual_notes: Mapping[ServerKey, ManualNote] = field(default_factory=dict)
     """The manual states of members that have no server at present."""
+    away: Mapping[ServerKey, Absence] = field(default_factory=dict)
+    """Those of them whose lines HAProxy still has."""
     returned_notes: Mapping[ServerKey, ManualNote] = field(default_factory=dict)
     """The manual states that have outlasted a return of their members."""
     overloaded: Collection[ServerKey] = ()

@@ -67,9 +67,10 @@ class Adopted(Site):
         return {row["server"]: row["state"] for row in self.balancer.daemon.status()["manual_notes"]}
 
     def stop_agent(self, node: WebNode) -> None:
-        """Make the member leave. Its web server stays, so that it would get requests as soon as it is back."""
+        """Make a member with a manual state leave. Its web server stays, and would take any request."""
         self.balancer.leave(node)
-        self.balancer.wait_removed(node)
+        node.agent.wait()
+        self.balancer.until(lambda: node.name in self.notes(), f"{node.name} to be away")
 
     @contextmanager
     def flowing(self, *backends: str) -> Iterator[Requests]:

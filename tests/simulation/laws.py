@@ -60,13 +60,14 @@ def check_dead_servers(balancer: Balancer, cluster: Cluster) -> None:
 def check_traffic(balancer: Balancer, cluster: Cluster) -> None:
     """Check that members that ask for requests and answer get them, except for damped and manually changed ones.
 
-    Members that left, or that their tags exclude, must not get requests beside them. The daemon must not take its own
-    state of a server for one set by an operator.
+    Members that left, or that their tags exclude, must not get requests beside them, unless an operator has enabled
+    them since. The daemon must not take its own state of a server for one set by an operator.
     """
     decision, by_hand = balancer.loop.reconciler.decider.decision, balancer.loop.reconciler.decider.overrides
     manual = {name for _, name in by_hand}
     if invented := manual - balancer.touched:
         raise LawBroken(f"{balancer.name}: treats a state as set by an operator: {sorted(invented)}")
+    _check_away(balancer, manual)
     damped = {each.name for each in decision.excluded[Category.DAMPED]} if decision else set[str]()
     asking = {name for name, weight in _wanted(balancer.heard).items() if weight}
     takes, answering = serving(balancer), asking - cluster.failures.keys() - manual - damped
@@ -75,10 +76,20 @@ def check_traffic(balancer: Balancer, cluster: Cluster) -> None:
     known = by_server(balancer.heard)
     gone = {name for name, node in known.items() if node.status == "left" or "state" in dict(node.tags)}
     gone |= {name for node in _members(balancer.heard).values() for name in _ports_given_up(node)} - damped
+    gone -= {name for _, name in balancer.loop.reconciler.haproxy.manual.away.enabled} & balancer.touched
     if answering and (strange := gone & takes):
         raise LawBroken(
             f"{balancer.name}: members that left, or that their tags take out, get requests: {sorted(strange)}"
         )
+
+
+def _check_away(balancer: Balancer, manual: set[str]) -> None:
+    """Check that a server which stays for its manual state has one, is in HAProxy, and gets no request."""
+    away = {name for _, name in balancer.loop.report().away}
+    if wrong := away - (manual & balancer.haproxy.addresses().keys()) | away & serving(balancer):
+        raise LawBroken(f"{balancer.name}: these away servers are not in HAProxy with a manual state: {sorted(wrong)}")
+    if both := away & balancer.served_names:
+        raise LawBroken(f"{balancer.name}: these servers are both away and served: {sorted(both)}")
 
 
 def _ports_given_up(node: Node) -> set[str]:

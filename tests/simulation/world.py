@@ -135,12 +135,14 @@ class Balancer:
         self.loop = self.begin(START_S)
 
     async def _restart(self, death: DaemonDied | None = None) -> None:
-        """Start another daemon beside the same HAProxy. It only knows the answers of HAProxy and the agent."""
+        """Start another daemon beside the same HAProxy. It knows the notes, and what HAProxy and the agent answer."""
         self.has_to_restart = False
         await self.loop.reconciler.config_updater.close()
         if death:
             death.undo()
+        notes = self.loop.reconciler.haproxy.manual.notes
         self.loop = self.begin(self.loop.now)
+        self.loop.reconciler.haproxy.manual.notes.restore(*notes.lasting)
         self.next_at = self.loop.now
         if self.has_agent:
             self._report_members(*map(record_of, self.heard.values()))

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal
 
 from rosterd.api.wording import timestamp
-from rosterd.model import Entry, Status, member_of
+from rosterd.model import AdminState, Entry, Status, member_of
 
 if TYPE_CHECKING:
     from rosterd.api import schema
+    from rosterd.reconcile.away_servers import Absence
     from rosterd.report import Report
 
 MAX_LISTED: Final = 100
@@ -18,7 +18,7 @@ STILL_OUT_AFTER_S: Final = 3600.0
 
 
 def notes_answer(report: Report, name: str = "") -> list[schema.ManualNote]:
-    """Return the first notes of the member or node with this name, or of all."""
+    """Return the first notes of the member or node with this name, or of all. Those with a line come first."""
     notes = ((key, note) for key, note in report.manual_notes.items() if name in ("", member_of(key[1]), note.node))
     return [
         {
@@ -27,10 +27,22 @@ def notes_answer(report: Report, name: str = "") -> list[schema.ManualNote]:
             "node": note.node,
             "alive": _is_alive(report.table.entry_of(server)),
             "address": str(note.address),
-            "state": "drain" if note.state.value == "drain" else "maint",
+            "in_haproxy": _away_server(report, report.away.get((service, server))),
+            "state": _word(note.state),
         }
-        for (service, server), note in islice(notes, MAX_LISTED)
+        for (service, server), note in sorted(notes, key=lambda each: each[0] not in report.away)[:MAX_LISTED]
     ]
+
+
+def _away_server(report: Report, absence: Absence | None) -> schema.AwayServer | None:
+    if absence is None:
+        return None
+    line, for_s = absence.line, max(0.0, -report.age_s(absence.until))
+    return {"id": line.id, "port": line.port, "weight": line.weight, "state": _word(line.state), "for_s": for_s}
+
+
+def _word(state: AdminState) -> Literal["drain", "maint"]:
+    return "drain" if state is AdminState.DRAIN else "maint"
 
 
 def _is_alive(entry: Entry | None) -> bool:

@@ -302,6 +302,21 @@ class HostProblem(TypedDict):
     """The cause and the remedy."""
 
 
+class AwayServer(TypedDict):
+    """The line that HAProxy keeps for a member that is away with a manual state, so that `enable server` works."""
+
+    id: int
+    """Id of the server in HAProxy."""
+    port: int
+    """Port of the server."""
+    weight: int
+    """Weight that the server has once it is enabled."""
+    state: Literal["drain", "maint"]
+    """`drain` only until a drained server has finished its requests."""
+    for_s: Annotated[float, VOLATILE]
+    """Seconds until the line is removed if nothing changes."""
+
+
 class ManualNote(TypedDict):
     """The manual state of a member that has no server at present. It applies again to the same Serf name."""
 
@@ -315,6 +330,8 @@ class ManualNote(TypedDict):
     """True if the member is alive, and lacks this server for another reason, such as its tags."""
     address: str
     """Address at which the member has to return."""
+    in_haproxy: AwayServer | None
+    """The line that HAProxy still has; null if it has none."""
     state: Literal["drain", "maint"]
     """State that an operator has set."""
 

@@ -63,11 +63,14 @@ from rosterd.model import (
     Server,
     ServerKey,
     Status,
+    member_of,
     members_of,
 )
 from rosterd.paths import DEFAULT_CERTIFICATE
 from rosterd.policy import Decision, PolicyInput, ServersByBackend, answers_in, decide, inherited_lines
+from rosterd.policy.away import away_lines, with_away
 from rosterd.policy.candidates import Ports
+from rosterd.policy.hold import ENABLED, OVERDUE
 from rosterd.policy.inputs import with_nodes
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.host_map import hosts_in
@@ -209,7 +212,7 @@ def render(settings_file: Path | None, members_file: str | None, child: RenderCh
 
 async def _render(settings_file: Path | None, members_file: str | None, renderer: Renderer) -> int:
     now = await present(settings_file, members_file, renderer)
-    desired = await renderer.desired(now.revision, now.backends)
+    desired = await renderer.desired(now.revision, with_away(now.backends, now.away))
     click.echo(desired.text.encode("utf-8", "surrogateescape"), nl=False)
     return 0
 
@@ -220,6 +223,7 @@ class Present(NamedTuple):
     revision: ConfigRevision
     backends: tuple[Backend, ...]
     status: schema.Status
+    away: Mapping[ServerKey, Server]
 
 
 async def present(settings_file: Path | None, members_file: str | None, renderer: Renderer) -> Present:
@@ -230,7 +234,8 @@ async def present(settings_file: Path | None, members_file: str | None, renderer
     table, view, status = _members(revision, members_file, answers)
     revision = _with_declared(_beside_others(revision, table, status), table, view, remembers=members_file is None)
     revision = _with_connect_checks(_with_rollbacks(revision, status), status)
-    return Present(revision, _decided(revision, table, view, status), status)
+    backends, away = _decided(revision, table, view, status)
+    return Present(revision, backends, status, away)
 
 
 def plan(
@@ -262,7 +267,8 @@ async def _plan(
         view = replace(view, overrides=_manual_states(view.served))
     view = replace(view, answering=answers_in(running))
     revision = revision.steered(_steering(revision, running, status))
-    desired = await renderer.desired(revision, revision.steering.applied_to(_decided(revision, table, view, status)))
+    backends = with_away(*_decided(revision, table, view, status))
+    desired = await renderer.desired(revision, revision.steering.applied_to(backends))
     desired = with_shares(desired, running, revision, table.entries, status)
     situation = _situation(revision, desired, running, status)
     planned = _planned(situation, status)
@@ -457,13 +463,14 @@ def _members(
         lines = _served_lines(now)
         # A member that serves with an incomplete row (inherited, unseen, quarantined) is kept, as in the daemon.
         known = inherit({name for servers in lines.values() for name in servers}, _NOW)
-        damped_until = {row["server"]: _NOW + row["for_s"] for row in now.get("damped", [])}
+        damped_until = {member_of(row["server"]): _NOW + row["for_s"] for row in now.get("damped", [])}
         own = revision.listens_at(_addresses(now["agent"].get("address")))
         records = records_in(answer, revision.settings.admin.listen, skipped.__setitem__)
         _warn_of_left_out(each for each in skipped.items() if each[0] not in known.entries)
         table = _table(known, records, revision.settings)
         overridden = bool(now.get("guard_overridden"))
         view = replace(_view(lines), damped_until=damped_until, own=own, guard_overridden=overridden)
+        view = replace(view, away=dict(_away_lines(now, table)), enabled=dict.fromkeys(_enabled(now), _NOW))
         return table, view, now
     records = records_of(_read_members(file), label_of(file), skipped.__setitem__)
     _warn_of_left_out(skipped.items())
@@ -511,6 +518,25 @@ def _served_lines(answer: schema.Status) -> ServersByBackend:
     }
 
 
+def _away_lines(status: schema.Status, table: Table) -> Iterator[tuple[ServerKey, Server]]:
+    """Yield the lines that the daemon keeps for members that are away with a manual state."""
+    for note in status.get("manual_notes", ()):
+        if row := note.get("in_haproxy"):
+            name, entry = note["server"], table.entry_of(note["server"])
+            tags = entry.subject.tags if entry and isinstance(entry.subject, Member) else {}
+            node_tag = "" if note["node"] == member_of(name) else note["node"]
+            address, state = read_address(note["address"]), AdminState(row["state"])
+            line = Server(name, row["id"], address, row["port"], row["weight"], state, tags, node_tag)
+            yield (note["service"], name), line
+
+
+def _enabled(status: schema.Status) -> Iterator[ServerKey]:
+    """Yield the servers that the daemon holds like those of failed members, although theirs may have left."""
+    for service in status["services"]:
+        held = (row for row in service["servers"] if row.get("kept") in (ENABLED, OVERDUE))
+        yield from ((service["name"], row["name"]) for row in held)
+
+
 def _view(lines: ServersByBackend) -> PolicyInput:
     return PolicyInput(served=lines, answering={}, health_score=0, overrides=_manual_states(lines))
 
@@ -524,7 +550,10 @@ def _manual_states(lines: ServersByBackend) -> Mapping[ServerKey, AdminState]:
     }
 
 
-def _decided(revision: ConfigRevision, table: Table, view: PolicyInput, status: schema.Status) -> tuple[Backend, ...]:
+def _decided(
+    revision: ConfigRevision, table: Table, view: PolicyInput, status: schema.Status
+) -> tuple[tuple[Backend, ...], Mapping[ServerKey, Server]]:
+    """Return the backends, and the lines of away servers beside them."""
     services, own, tracked = revision.table, revision.template_servers, revision.tracked_services
     if status is not _NO_STATUS and revision.template.uses_nodes:
         view = replace(view, served=with_nodes(view.served, nodes_in(_installed_text(revision))))
@@ -533,7 +562,10 @@ def _decided(revision: ConfigRevision, table: Table, view: PolicyInput, status: 
     told = {name for error in services.errors for name in error.members}
     _warn_of_left_out(each for each in _left_out(table, decision, is_of_file=not status) if each[0] not in told)
     before = [Backend(each["name"], (), each.get("check_interval_factor", 1)) for each in status.get("services", ())]
-    return revision.paced(decision.backends, before)
+    away = away_lines(decision, table, revision.ports, view)
+    paced = revision.paced(with_away(decision.backends, away), before)
+    pairs = zip(decision.backends, paced, strict=True)
+    return tuple(each.with_factor(whole.check_interval_factor) for each, whole in pairs), away
 
 
 def _left_out(table: Table, decision: Decision, *, is_of_file: bool) -> Iterator[tuple[str, str]]:

@@ -18,6 +18,7 @@ from rosterd.daemon.lifecycle import Part
 from rosterd.daemon.mount_watch import MountWatch
 from rosterd.daemon.notifications import Notifications
 from rosterd.escaping import shown_name
+from rosterd.model.fingerprint import without_servers
 from rosterd.reconcile.reconciler import Reconciler
 from rosterd.reconcile.watches.counter_feed import CounterFeed
 from rosterd.report import Report
@@ -69,6 +70,7 @@ class Control:
         agent, haproxy, decider, config_updater = loop.agent, loop.haproxy, loop.decider, loop.config_updater
         revision = loop.rollout.last_good_or_candidate
         settings = revision.settings
+        away = haproxy.manual.away.kept
         contents = decider.outcome.desired.contents if decider.outcome else None
         return Report(
             version=__version__,
@@ -84,10 +86,10 @@ class Control:
             planned=loop.planner.planned,
             template_servers=loop.membership.template_servers,
             refused=loop.updater.refused_by(haproxy.running.pid) if haproxy.running else {},
-            desired=decider.generation,
-            on_disk=config_updater.generation,
+            desired=without_servers(decider.generation, away),
+            on_disk=without_servers(config_updater.generation, away),
             running=haproxy.running,
-            runs=haproxy.generation,
+            runs=without_servers(haproxy.generation, away),
             health=loop.health.servers,
             check_details=loop.check_details,
             health_score=agent.health_score,
@@ -96,6 +98,7 @@ class Control:
             host_problems=agent.snapshot.host_problems if agent.snapshot else (),
             missing_nodes=agent.missing_nodes,
             manual_notes=haproxy.manual.notes.away(decider.served),
+            away=away,
             returned_notes=haproxy.manual.notes.returned(decider.served),
             overloaded=loop.observer.overload.servers,
             blocked_udp=agent.snapshot.blocked_udp if agent.snapshot else None,

@@ -10,9 +10,10 @@ from typing import Any, Final
 
 import structlog
 
+from rosterd.daemon.stored_away import away_fields, enabled_in, kept_in
 from rosterd.members.validation import NAME
 from rosterd.model import AdminState, ServerKey, port_name
-from rosterd.reconcile.manual_notes import ManualNote, ManualNotes
+from rosterd.reconcile.manual_notes import Lasting, ManualNote, ManualNotes
 from rosterd.system.state_writer import StateWriters
 from rosterd.system.stored_json import StoredJson
 
@@ -30,12 +31,12 @@ class StoredNotes:
     """Restores the notes when it is built, and from then on writes each change."""
 
     def __init__(self, state_dir: Path, notes: ManualNotes, writers: StateWriters) -> None:
-        self._file = StoredJson(state_dir / FILE, _notes_in)
+        self._file = StoredJson(state_dir / FILE, _contents_of)
         writer = writers.add(self._file.path, self._write, self._log_failure)
-        notes.restore(writer.load(self._file.read, {}))
-        notes.on_change = lambda: writer.save_soon(notes.all)
+        notes.restore(*writer.load(self._file.read, notes.lasting))
+        notes.on_change = lambda: writer.save_soon(notes.lasting)
 
-    def _write(self, notes: Mapping[ServerKey, ManualNote]) -> None:
+    def _write(self, lasting: Lasting) -> None:
         rows = [
             {
                 "service": service,
@@ -46,9 +47,9 @@ class StoredNotes:
                 "awaits_return": note.awaits_return,
                 "returned_at": note.returned_at,
             }
-            for (service, name), note in notes.items()
+            for (service, name), note in lasting.notes.items()
         ]
-        self._file.write({"servers": rows})
+        self._file.write({"servers": rows, **away_fields(lasting.kept, lasting.enabled)})
 
     def _log_failure(self, error: Exception) -> None:
         effect = "a member that is away while the daemon restarts returns without its manual state"
@@ -61,6 +62,10 @@ def _name_fields(name: str, note: ManualNote) -> Mapping[str, object]:
     if not port:
         return {"server": member}
     return {"server": member, "port": int(port), "is_of_machine": note.is_of_machine}
+
+
+def _contents_of(stored: Any) -> Lasting:  # noqa: ANN401  any JSON value
+    return Lasting(_notes_in(stored), kept_in(stored), enabled_in(stored))
 
 
 def _notes_in(stored: Any) -> Mapping[ServerKey, ManualNote]:  # noqa: ANN401  any JSON value

@@ -12,14 +12,14 @@ servers.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from hashlib import sha256
 from typing import Final
 
-from rosterd.model import Address, AdminState, Desired, Running, RunningServer, Server
-from rosterd.model.layered import changed_keys
+from rosterd.model import Address, AdminState, Desired, Running, RunningServer, Server, ServerKey
+from rosterd.model.layered import changed_keys, with_changes
 
 _ServersByName = Mapping[str, Server | RunningServer]
 _Sums = Mapping[str, tuple[_ServersByName, int]]
@@ -122,6 +122,17 @@ def of_running(
     """
     found = _of_running(running, now, unweighted, _sums_of(last, unweighted))
     return _following(found, last, None if before is None else _of_running(before, now, unweighted))
+
+
+def without_servers(generation: Generation | None, keys: Collection[ServerKey]) -> Generation | None:
+    """Return the generation without these servers, which another balancer need not have."""
+    if generation is None or not keys:
+        return generation
+    servers = dict(generation.servers)
+    for service, name in keys:
+        if name in servers.get(service, ()):
+            servers[service] = with_changes(servers[service], {}, (name,))
+    return replace(generation, servers=servers, known=generation.sums)
 
 
 def _sums_of(last: Generation | None, unweighted: frozenset[str]) -> _Sums:

@@ -13,8 +13,8 @@ healthy server at once. By the member's status:
 
 Where addresses are reused, as among containers, `stable_addresses` is false: see `hold`.
 
-A state that an operator sets on HAProxy (drain, maintenance) stays until the operator clears it there, or the member
-leaves.
+A state that an operator sets on HAProxy (drain, maintenance) stays until the operator clears it there. It may outlast
+the member's absence: see `away`.
 
     inputs          what a decision depends on, besides the member table
     candidates      the server line that each member would get
@@ -24,6 +24,7 @@ leaves.
     exclusions      why a rule leaves a member out, and how that is shown
     decision        all services together
     incremental     the same decision, computed for the changed members only
+    away            the lines that stay beside a decision, for members that are away with a manual state
     check_interval  longer health check intervals for large clusters
 """
 

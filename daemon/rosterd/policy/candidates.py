@@ -229,8 +229,8 @@ def _candidate(
             return None
         case Status.ALIVE, Quarantined():
             hold = holding.of_quarantined(entry)
-        case ((Status.FAILED | Status.UNSEEN), _):
-            hold = holding.of_failed_or_unseen(entry)
+        case _ if holding.is_expected(entry):
+            hold = holding.of_expected(entry)
         case _:
             return Candidate(_with_tags(line, entry.subject, service), holding.of_left(entry))
     server = _held_line(entry.subject, service, line)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 
 from rosterd.members.table import Table
-from rosterd.model import ServerKey, member_of
+from rosterd.model import ServerKey, Status, member_of
 from rosterd.model.layered import changed_keys, with_changes
 from rosterd.policy.decision import Decision
 from rosterd.policy.hold import AWAY, Held
@@ -34,9 +34,9 @@ class GuardMemory:
         self.down_since = with_changes(self.down_since, began, changed - began.keys())
         self._down = down
 
-    def forget(self, machine: str, served: ServersByBackend, table: Table) -> bool:
-        """End the holds of a failed or unseen member, node or Docker host, and return whether it has any."""
-        keys = frozenset(_held_servers_of(machine, served, table))
+    def forget(self, machine: str, served: ServersByBackend, table: Table, enabled: Container[ServerKey] = ()) -> bool:
+        """End the holds of a member, node or Docker host that is failed, unseen or `enabled`; true if it has any."""
+        keys = frozenset(_held_servers_of(machine, served, table, enabled))
         self.forgotten |= keys
         return bool(keys)
 
@@ -50,7 +50,9 @@ class GuardMemory:
             self.written_off = frozenset(key for key in machines if _is_away(key[1], table))
         else:
             self.written_off = frozenset()  # no server is left that they could protect
-        self.forgotten = frozenset(key for key in self.forgotten if _has(decision, key) and _is_away(key[1], table))
+        self.forgotten = frozenset(
+            key for key in self.forgotten if _has(decision, key) and not _is_alive(key[1], table)
+        )
 
     def _given_up(self, before: Decision, decision: Decision) -> Iterator[ServerKey]:
         """Yield service and member of each dead or forgotten server that the decision has removed."""
@@ -68,11 +70,13 @@ def _needs_guard(hold: Held, decision: Decision, table: Table) -> bool:
     return not (hold.is_spare or has_manual_state) and _is_away(hold.name, table)
 
 
-def _held_servers_of(machine: str, served: ServersByBackend, table: Table) -> Iterator[ServerKey]:
+def _held_servers_of(
+    machine: str, served: ServersByBackend, table: Table, enabled: Container[ServerKey]
+) -> Iterator[ServerKey]:
     for service, servers in served.items():
         for name, server in servers.items():
             entry = table.entry_of(name)
-            if entry is None or entry.status not in AWAY:
+            if entry is None or not (entry.status in AWAY or (service, name) in enabled):
                 continue
             node = server.node_tag or entry.node  # only the line knows the node of an inherited server
             if machine in (entry.name, node) or node.endswith(f"@{machine}"):
@@ -87,3 +91,8 @@ def _has(decision: Decision, key: ServerKey) -> bool:
 def _is_away(server: str, table: Table) -> bool:
     entry = table.entry_of(server)
     return entry is None or entry.status in AWAY
+
+
+def _is_alive(server: str, table: Table) -> bool:
+    entry = table.entry_of(server)
+    return entry is not None and entry.status is Status.ALIVE

@@ -40,6 +40,9 @@ OVERDUE = "overdue"
 LEFT = "left"
 """The member has left, or its tags no longer match the service; the server is a spare."""
 
+ENABLED = "enabled"
+"""The member has left with a manual state, which an operator has ended since. It is held like a failed one."""
+
 DRAINED = "drained"
 """The member is tagged `state=drain`, and the server keeps its traffic because no other server is healthy."""
 
@@ -48,9 +51,9 @@ DRAINED = "drained"
 class Held:
     """A server that stays although its member is not alive, or that keeps its traffic although its tag drains it.
 
-    `why` is `failed`, `unseen` or `quarantined` during the time of the hold, then `overdue`; `left` for a member that
-    left or whose tags no longer match; `drained` for the last one of the drained servers. `guarded_until` is when
-    the isolation guard lets the server go; None if the guard is off, or keeps it without a limit.
+    `why` is `failed`, `unseen`, `enabled` or `quarantined` during the time of the hold, then `overdue`; `left` for a
+    member that left or whose tags no longer match; `drained` for the last one of the drained servers. `guarded_until`
+    is when the isolation guard lets the server go; None if the guard is off, or keeps it without a limit.
     """
 
     service: str
@@ -77,7 +80,12 @@ class HoldRules:
     trusts_checks: bool
 
     def is_forgotten(self, entry: Entry) -> bool:
-        return entry.status in AWAY and (self.service, entry.name) in self.view.forgotten
+        return entry.status is not Status.ALIVE and (self.service, entry.name) in self.view.forgotten
+
+    def is_expected(self, entry: Entry) -> bool:
+        """Return whether the member may return: it has not said that it leaves, or an operator has enabled it since."""
+        is_enabled = entry.status is not Status.ALIVE and (self.service, entry.name) in self.view.enabled
+        return entry.status in AWAY or is_enabled
 
     def has_never_passed(self, entry: Entry) -> bool:
         """Return whether the server's check fails and never passed: then a hold has no traffic to keep."""
@@ -97,11 +105,13 @@ class HoldRules:
         is_over = self.view.agent_answers and self.now >= since + self.limits.quarantine_hold_s
         return Held(self.service, entry.name, since, OVERDUE if is_over else QUARANTINED)
 
-    def of_failed_or_unseen(self, entry: Entry) -> Held:
+    def of_expected(self, entry: Entry) -> Held:
+        """The hold begins anew when an operator enables the server."""
+        since = max(entry.since, self.view.enabled.get((self.service, entry.name), entry.since))
         until = self._guarded_until(entry)
-        if not self._keeps(entry) or (until is not None and self.now >= until):
-            return Held(self.service, entry.name, entry.since, OVERDUE)
-        return Held(self.service, entry.name, entry.since, entry.status.value, until)
+        if not self._keeps(entry, since) or (until is not None and self.now >= until):
+            return Held(self.service, entry.name, since, OVERDUE)
+        return Held(self.service, entry.name, since, entry.status.value if entry.status in AWAY else ENABLED, until)
 
     def of_left(self, entry: Entry) -> Held:
         """Return the hold of a member that leaves, has left, or has tags that no longer match the service."""
@@ -116,14 +126,14 @@ class HoldRules:
             return None
         return max(entry.since + self.limits.max_hold_s, down_since + self.limits.hold_s)
 
-    def _keeps(self, entry: Entry) -> bool:
+    def _keeps(self, entry: Entry, since: float) -> bool:
         if not self.limits.stable_addresses:
             return not self.may_be_reused(entry)
-        if self.guarded or self.now < entry.since + self.limits.hold_s:
+        if self.guarded or self.now < since + self.limits.hold_s:
             return True
         # Unknown health counts as answering: a HAProxy that is down or hangs proves nothing about its servers.
         answers = self.view.answering.get((self.service, entry.name), True)
-        return answers and self.now < entry.since + self.limits.max_hold_s
+        return answers and self.now < since + self.limits.max_hold_s
 
 
 def end_of(hold: Held, limits: PolicySettings, *, answers: bool, guarded: bool = False) -> float | None:

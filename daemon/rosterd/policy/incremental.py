@@ -149,7 +149,7 @@ def _with_held(concerned: Mapping[str, set[str]], decision: Decision) -> Mapping
 
 
 def _special(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
-    """Yield the servers that each decision examines again: spare, excluded, forgotten, or in a manual state."""
+    """Yield the servers that each decision examines again: spare, excluded, forgotten, or set by an operator."""
     decision = past.decision
     yield from ((hold.service, hold.name) for hold in decision.loose_holds)
     for category, exclusions in decision.excluded.items():
@@ -163,6 +163,8 @@ def _special(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
         yield from ((service, name) for name in past.view.served.get(service, ()) if name in full)
     yield from past.view.overrides
     yield from view.overrides
+    yield from past.view.enabled
+    yield from view.enabled
     yield from view.forgotten
 
 

@@ -143,6 +143,8 @@ class PolicyInput:
     - `health_score`: the local agent's, 0 (healthy) to 7.
     - `agent_answers`: whether the local agent answers at present.
     - `overrides`: the state that an operator set for a (service, server) on HAProxy.
+    - `away`: the lines that may stay for members that are away with a manual state, oldest first.
+    - `enabled`: when an operator ended the manual state of a (service, server) whose member is still away.
     - `damped_until`: the members that flap, with the time at which their damping ends.
     - `strictly_damped_until`: those that are damped even if no other member would serve.
     - `own`: the endpoints on which the balancer itself listens.
@@ -166,6 +168,8 @@ class PolicyInput:
     health_score: int
     agent_answers: bool = True
     overrides: Mapping[ServerKey, AdminState] = field(default_factory=dict)
+    away: Mapping[ServerKey, Server] = field(default_factory=dict)
+    enabled: Mapping[ServerKey, float] = field(default_factory=dict)
     damped_until: Mapping[str, float] = field(default_factory=dict)
     strictly_damped_until: Mapping[str, float] = field(default_factory=dict)
     own: Own = Own()
@@ -198,7 +202,7 @@ class PolicyInput:
 
 def inherited_lines(
     running: Running, services: Iterable[ServiceSettings], template_servers: TemplateServers
-) -> ServersByBackend:
+) -> Mapping[str, dict[str, Server]]:
     """Return the members' server lines that HAProxy runs already, as the first decision's `PolicyInput.served`."""
     return {
         service.name: {

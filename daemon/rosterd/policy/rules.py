@@ -242,7 +242,7 @@ def without_replaced(
             kept.append(candidate)  # containers share their host's address, and no two get one port
             continue
         neighbours = (table.entries[name] for name in table.alive_at.get(server.address, ()) if name != old.name)
-        successor = min((new.name for new in neighbours if _replaces(new, old, service, server, ports)), default=None)
+        successor = min((new.name for new in neighbours if replaces(new, old, service, server, ports)), default=None)
         if successor is None:
             kept.append(candidate)
         else:
@@ -250,7 +250,7 @@ def without_replaced(
     return kept, losers
 
 
-def _replaces(new: Entry, old: Entry, service: ServiceSettings, server: Server, ports: Ports) -> bool:
+def replaces(new: Entry, old: Entry, service: ServiceSettings, server: Server, ports: Ports) -> bool:
     """Return whether an alive member shows that the old member's application is no longer behind this server."""
     member, is_gone = new.subject, old.status is not Status.ALIVE
     # Two agents cannot share a gossip port, so the later one proves what Serf takes seconds to find out.

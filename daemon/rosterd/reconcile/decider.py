@@ -30,12 +30,14 @@ from rosterd.policy import (
     end_of,
     inherited_lines,
 )
+from rosterd.policy.away import away_lines, with_away
 from rosterd.policy.check_interval import Pacer
 from rosterd.policy.guard_memory import GuardMemory
 from rosterd.policy.inputs import EndpointHistory, StaticEndpoints, serving_static, with_nodes
 from rosterd.proxy.config_text.node_comments import nodes_in
 from rosterd.proxy.config_text.parser import factors_in
-from rosterd.reconcile.decision_events import log_check_intervals, log_decision, log_stray_states
+from rosterd.reconcile.decision_events import log_away, log_check_intervals, log_decision, log_stray_states
+from rosterd.reconcile.manual_notes import lasting_states
 from rosterd.reconcile.planning.outcome import Goal, Outcome, next_decision
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
 from rosterd.services.route_map import MAINTENANCE
@@ -186,6 +188,8 @@ class Decider:
             for service in revision.services
         }
         found = inherited_lines(running, services.values(), self._all_template_servers())
+        for service, name in self._haproxy.manual.away.kept:
+            found.get(service, {}).pop(name, None)
         both = {name: {**lines, **self.served.get(name, {})} for name, lines in found.items()}
         merged = {**self.served, **both}
         if merged != self.served:  # a new object, even an equal one, would rule out an incremental decision
@@ -208,6 +212,23 @@ class Decider:
         return await self._steps.run(
             partial(self._membership.advance, snapshot, now, settings.policy, served=served, services=services)
         )
+
+    def review_away(self, now: float) -> None:
+        """Update the absences of members with a manual state, and serve the lines that an operator has enabled."""
+        away, revision = self._haproxy.manual.away, self._rollout.last_good_or_candidate
+        for (service, name), line in away.begin_holds(self.served, self._membership.table, now).items():
+            self.served = {**self.served, service: {**self.served.get(service, {}), name: line}}
+            if self._membership.table.entry_of(name) is None:
+                self._membership.inherit((name,), now)
+        states = lasting_states(self.overrides, revision.settings)
+        away.review(states, self.served, self._membership.table, revision.ports, now)
+        away.end_drains(partial(self._has_drained, now=now))
+
+    def _has_drained(self, key: ServerKey, since: float, *, now: float) -> bool:
+        """Return whether a drained server is ready for maintenance, like one that is being removed."""
+        revision, running = self._rollout.last_good_or_candidate, self._haproxy.running
+        is_idle = running is not None and running.sessions.get(key) == 0
+        return is_idle or key[0] in revision.cookies or now >= since + revision.settings.proxy.drain_timeout_s
 
     async def decide(self, revision: ConfigRevision, now: float) -> Outcome:
         """Return the desired state by `revision`. Raises `TemplateError`."""
@@ -247,6 +268,8 @@ class Decider:
             health_score=agent.health_score,
             agent_answers=not agent.reachability.error,
             overrides=self.overrides,
+            away=haproxy.manual.away.lines(now),
+            enabled=haproxy.manual.away.enabled,
             damped_until=members.damped_until(limits, now),
             strictly_damped_until=members.strictly_damped_until(limits, now),
             own=revision.listens_at(self._own_addresses),
@@ -276,7 +299,10 @@ class Decider:
             self._steps.note(len(table.entries))  # all members are decided again
         decide = partial(next_decision, table, revision, view, now, last)
         decision, desired = await self._steps.run(decide, held)
-        return Outcome(table, revision, view, decision, desired or await self._desired(revision, decision.backends))
+        away = away_lines(decision, table, revision.ports, view)
+        if desired is None or last is None or away != last.away:
+            desired = await self._desired(revision, with_away(decision.backends, away))
+        return Outcome(table, revision, view, decision, desired, away)
 
     def _note_outcome(self, outcome: Outcome, last: Outcome | None, now: float) -> None:
         """Update the static servers and the generation."""
@@ -358,6 +384,9 @@ class Decider:
             self._guard_overridden = decision.guard_overridden != ""
         if self.has_inherited:  # until then, the servers that the guard keeps are unknown
             self._guard.follow(self.decision or NO_DECISION, decision, outcome.table)
+        away = self._haproxy.manual.away
+        log_away(away.kept, outcome.away)
+        away.follow(self.served, decision.lines, outcome.away, self._clock())
         self.decision = decision
         self.served = decision.lines
         services, max_checks_per_s = outcome.revision.services, outcome.revision.settings.proxy.max_checks_per_s

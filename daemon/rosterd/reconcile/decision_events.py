@@ -5,7 +5,7 @@ Event names and fields are literals, because a test compares them with docs/refe
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from itertools import islice
 from typing import Final, TypeAlias
 
@@ -53,6 +53,22 @@ def log_manual_states(before: Mapping[ServerKey, AdminState], after: Mapping[Ser
         log.info("servers.manual_state_cleared", service=service, was=was, servers_total=len(keys), names=names)
     for service, server in single:
         log.info("server.manual_state_cleared", service=service, server=server, was=before[service, server].value)
+
+
+def log_away(before: Container[ServerKey], after: Iterable[ServerKey]) -> None:
+    """Log the servers that begin to stay only for their manual state."""
+    new: dict[str, list[str]] = {}
+    for service, name in after:
+        if (service, name) not in before:
+            new.setdefault(service, []).append(name)
+    for service, names in new.items():
+        log.info(
+            "servers.away",
+            service=service,
+            servers_total=len(names),
+            names=names[:MAX_LISTED],
+            effect="HAProxy keeps them in maintenance for up to an hour, so that `enable server` works",
+        )
 
 
 def log_staleness(agent: Reachability, now: float) -> None:

@@ -1,19 +1,22 @@
 """Remembers the manual states of members, so that a machine that reboots stays out. Pure.
 
-HAProxy loses a manual state with its server. The note of it applies again when the member returns with its Serf name
-and address. That needs stable addresses: otherwise the same name and address may be another machine.
+HAProxy loses a manual state with its server, which `away_servers` keeps only for a time. The note of it applies again
+when the member returns with its Serf name and address. That needs stable addresses: otherwise the same name and address
+may be another machine.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from rosterd.members.table import Table
 from rosterd.model import Address, AdminState, Entry, Running, ServerKey, Status, member_of, port_name
 from rosterd.policy import ServersByBackend
 from rosterd.policy.candidates import Ports, wanted_names
+from rosterd.reconcile.away_servers import Absence, AwayServers
+from rosterd.settings import Settings
 from rosterd_node.tags import MAX_PORTS
 
 MAX_AWAY: Final = 1000
@@ -28,13 +31,21 @@ class ManualNote:
     address: Address
     node: str
     is_pending: bool = False
-    """True while HAProxy does not hold the state: from the removal of the server until it shows the state again."""
+    """True from the decision that removes the server until the member is back, and HAProxy shows the state."""
     is_of_machine: bool = True
     """False if another port of the machine is in the service without a manual state."""
     awaits_return: bool = False
     """The member has left or failed with this state."""
     returned_at: float | None = None
     """When the member came back with this state, in Unix time."""
+
+
+class Lasting(NamedTuple):
+    """What the next daemon needs, as the arguments of `ManualNotes.restore`."""
+
+    notes: Mapping[ServerKey, ManualNote]
+    kept: Mapping[ServerKey, Absence]
+    enabled: Mapping[ServerKey, float]
 
 
 class ManualNotes:
@@ -45,11 +56,23 @@ class ManualNotes:
         self.pending: Mapping[ServerKey, AdminState] = {}
         """The states that only a note holds."""
         self.on_change: Callable[[], object] = lambda: None
+        self.servers = AwayServers(lambda: self.on_change())  # noqa: PLW0108  `on_change` is set later
+        """The lines that HAProxy keeps for some of the notes."""
         self._ended: frozenset[ServerKey] = frozenset()
         """Notes that have ended while HAProxy still has the leaving server with its state."""
 
-    def restore(self, stored: Mapping[ServerKey, ManualNote]) -> None:
+    @property
+    def lasting(self) -> Lasting:
+        return Lasting(self.all, self.servers.kept, self.servers.enabled)
+
+    def restore(
+        self,
+        stored: Mapping[ServerKey, ManualNote],
+        kept: Mapping[ServerKey, Absence] | None = None,
+        enabled: Mapping[ServerKey, float] | None = None,
+    ) -> None:
         """Take the notes of an earlier daemon. HAProxy may have restarted too, so all of them are pending."""
+        self.servers.restore(kept or {}, enabled or {})
         self._set({key: replace(note, is_pending=True) for key, note in stored.items()})
 
     def end_outdated(self, table: Table, running: Running | None) -> None:
@@ -100,6 +123,10 @@ class ManualNotes:
         self._end(keys)
         return bool(keys)
 
+    def end_of_servers(self, keys: Collection[ServerKey]) -> None:
+        """End the pending notes of these servers."""
+        self._end([key for key in keys if key in self.pending])
+
     def clear(self) -> None:
         self._set({})
 
@@ -123,6 +150,14 @@ class ManualNotes:
             self.all = notes
             self.pending = {key: note.state for key, note in notes.items() if note.is_pending}
             self.on_change()
+
+
+def lasting_states(states: Mapping[ServerKey, AdminState], settings: Settings) -> Mapping[ServerKey, AdminState]:
+    """Return the manual states that outlast their member's absence. In reload mode no file can express a drain."""
+    if not settings.policy.stable_addresses:
+        return {}
+    is_by_reload = settings.proxy.apply_mode == "reload"
+    return {key: state for key, state in states.items() if state is AdminState.MAINT or not is_by_reload}
 
 
 def _by_machine(notes: Mapping[ServerKey, ManualNote]) -> Mapping[tuple[str, str], Mapping[ServerKey, ManualNote]]:
@@ -164,7 +199,7 @@ def _next_note(
         note = _new_note(key, state, None, table)
     if note is None:
         return None
-    return note if note.is_pending else replace(note, is_pending=True)
+    return replace(note, state=state or note.state, is_pending=True)
 
 
 def _with_return(note: ManualNote, entry: Entry | None, time_of_day: float) -> ManualNote:

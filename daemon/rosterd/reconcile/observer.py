@@ -36,6 +36,7 @@ from rosterd.proxy.runtime_api.stats import MAX_STAT_QUERIES, counters_in, statu
 from rosterd.proxy.runtime_api.worker import MAX_ASKED, PartialQuery, observation_of
 from rosterd.proxy.socket import HAProxySocket, observe
 from rosterd.reconcile.journal import Journal
+from rosterd.reconcile.manual_notes import lasting_states
 from rosterd.reconcile.overload import Overload
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.planning.transitions import Transitions
@@ -247,9 +248,10 @@ class Observer:
 
     @property
     def query(self) -> str:
-        """The commands of a full poll. Session counts cost extra, so they are read only for servers being removed."""
+        """The commands of a full poll. Session counts cost extra, so they are read only for servers that leave."""
         backends = self._haproxy.running.backends if self._haproxy.running else {}
-        leaving = ((service, backends.get(service, {}).get(name)) for service, name in self._transitions.departed)
+        keys = (*self._transitions.departed, *self._haproxy.manual.away.draining)
+        leaving = ((service, backends.get(service, {}).get(name)) for service, name in keys)
         return observation_of([(service, server.id) for service, server in leaving if server is not None])
 
     async def poll(self, interval_s: float) -> Running | None:
@@ -324,8 +326,9 @@ class Observer:
         manual, settings = self._haproxy.manual, outcome.revision.settings
         is_by_reload = settings.proxy.apply_mode == "reload"
         if settings.policy.stable_addresses:
-            lasting = {key: state for key, state in manual.all.items() if state is AdminState.MAINT or not is_by_reload}
-            manual.notes.follow(lasting, outcome.decision.lines, outcome.table, time.time())
+            manual.notes.follow(
+                lasting_states(manual.all, settings), outcome.decision.lines, outcome.table, time.time()
+            )
         if is_by_reload:
             manual.restore_only(())
         elif self._haproxy.running is not None:
@@ -333,12 +336,15 @@ class Observer:
 
     def review_notes(self, revision: ConfigRevision, lines: ServersByBackend) -> None:
         """End the notes that the members, HAProxy or the settings have outdated, and add those of new ports."""
-        notes = self._haproxy.manual.notes
+        manual, notes = self._haproxy.manual, self._haproxy.manual.notes
+        if self._haproxy.running is not None:
+            manual.see_enabled(self._haproxy.running.backends)
         if not revision.settings.policy.stable_addresses:
             notes.clear()
         elif notes.all:
             notes.end_outdated(self._membership.table, self._haproxy.running)
             notes.follow_ranges(self._membership.table, revision.ports, lines)
+        manual.end_unnoted()
 
     def note_late_overrides(self, done: Sequence[Action], before: Running, after: Running) -> None:
         """Note the maintenance that an operator has set since the last poll, on a server that `done` began to remove.

@@ -204,8 +204,13 @@ class Reconciler:
         await self._observe()
         now = self._clock()
         await self._track_health(now)
-        snapshot = self.agent.snapshot
+        snapshot, drains = self.agent.snapshot, self.haproxy.manual.away.drains_in_maintenance
         goal = await self._find_goal(now)
+        if self.haproxy.manual.away.drains_in_maintenance != drains:
+            # A change between drain and maintenance would undo an `enable server` that has come since the last poll.
+            self.polls.request_now(self._clock())
+            await self._poll_haproxy()
+            goal = await self._find_goal(now)
         if self.agent.snapshot is not snapshot:
             # The first list of a burst has only some of its members, which would get all the waiting requests.
             goal = await self._find_goal(now)
@@ -312,6 +317,7 @@ class Reconciler:
             self._journal.members_changed(await self.decider.take_members(now))  # tags for a new service count now
         with self._logging_overrides():
             self.observer.review_notes(self.rollout.last_good_or_candidate, self.decider.served)
+        self.decider.review_away(now)
         self._steer(now)
         # Only a running HAProxy can try a candidate. One that is about to start gets what is known to work.
         revision = self.rollout.in_force(now) if self.haproxy.running else self.rollout.last_good_or_candidate
@@ -694,7 +700,8 @@ class Reconciler:
 
     def forget_machine(self, name: str) -> bool:
         """Remove the servers and the manual states of a machine that is away. Returns whether it had any."""
-        had_servers = self._guard.forget(name, self.decider.served, self.membership.table)
+        enabled = self.haproxy.manual.away.enabled
+        had_servers = self._guard.forget(name, self.decider.served, self.membership.table, enabled)
         had_notes = self.end_notes(name)
         return had_servers or had_notes
 

@@ -90,14 +90,16 @@ class ManualStates:
     An override is restored on a new worker until it is seen there or the server is no longer desired, so neither a
     reload nor a crash clears it. A server that a new worker has in maintenance only because its file says `disabled` (a
     `default-server disabled`, or an outdated file) is not an override. `notes` keep the overrides of members that
-    are away.
+    are away, and `away` keeps their servers. The maintenance in which a drained server waits there counts as its drain.
     """
 
     def __init__(self) -> None:
         self.shown: Mapping[ServerKey, AdminState] = {}
         self.notes = ManualNotes()
+        self.away = self.notes.servers
+        self._drains_in_maintenance: frozenset[ServerKey] = frozenset()
         self._restoring: Mapping[ServerKey, AdminState] = {}
-        self._disabled_by_file: frozenset[ServerKey] = frozenset()
+        self._not_overrides: frozenset[ServerKey] = frozenset()
         self._pid = 0
 
     @property
@@ -109,15 +111,29 @@ class ManualStates:
         self, pid: int, shown: Mapping[ServerKey, AdminState], disabled: frozenset[ServerKey] = frozenset()
     ) -> None:
         """Take the states that the worker `pid` shows; `disabled` are the servers that its file disables."""
+        drains = self._drains_in_maintenance | self.away.drains_in_maintenance
+        self._drains_in_maintenance = frozenset(key for key in drains if shown.get(key) is AdminState.MAINT)
+        shown = {**shown, **dict.fromkeys(self._drains_in_maintenance, AdminState.DRAIN)}
         is_new = pid != self._pid
         if is_new and self._pid:
-            self._disabled_by_file = disabled - self.all.keys() - self.notes.pending.keys()
-        self._disabled_by_file &= shown.keys()
-        if self._disabled_by_file:
-            shown = {key: state for key, state in shown.items() if key not in self._disabled_by_file}
+            self._not_overrides = disabled - self.all.keys() - self.notes.pending.keys()
+        self._not_overrides &= shown.keys()
+        if self._not_overrides:
+            shown = {key: state for key, state in shown.items() if key not in self._not_overrides}
         waiting = self.all if is_new else self._restoring
         self._restoring = {key: state for key, state in waiting.items() if key not in shown}
         self.shown, self._pid = shown, pid
+
+    def see_enabled(self, backends: Mapping[str, Mapping[str, RunningServer]]) -> None:
+        """End the notes of the servers that an operator has enabled while their members are away."""
+        self.notes.end_of_servers(self.away.see(backends))
+
+    def end_unnoted(self) -> None:
+        """Give up the away servers whose notes have ended. What HAProxy still shows of them is no override."""
+        if keys := frozenset(self.away.end_unnoted(self.notes.all)):
+            self._not_overrides |= keys
+            self.shown = {key: state for key, state in self.shown.items() if key not in keys}
+            self._restoring = {key: state for key, state in self._restoring.items() if key not in keys}
 
     def restore_only(self, desired: Iterable[ServerKey]) -> None:
         """Forget the pending overrides of all servers but these."""
@@ -194,6 +210,7 @@ class HAProxyState:
         """Take the overrides that a worker had just before the reload that replaces it."""
         self._newest = ()
         if self.running is not None:
+            self.manual.see_enabled(backends)
             overridden = {
                 (service, name): server
                 for service, servers in self._standby.marked(replace(self.running, backends=backends)).backends.items()

@@ -104,6 +104,7 @@ def _values(moment: TimedDecision) -> Mapping[str, _Values]:
         "answering": view.answering,
         "answered": answered if isinstance(answered, Mapping) else {},
         "by_hand": view.overrides,
+        "enabled": view.enabled,
         "damped": view.damped_until,
         "strictly_damped": view.strictly_damped_until,
         "tracked": view.tracked_services,
@@ -257,6 +258,7 @@ def inputs_of(state: State, now: float) -> Inputs:
         health_score=facts["health_score"],
         agent_answers=facts["agent_answers"],
         overrides={key: AdminState(value) for key, value in pairs("by_hand")},
+        enabled=dict(pairs("enabled")),
         damped_until=state.get("damped", {}),
         strictly_damped_until=state.get("strictly_damped", {}),
         own=Own(

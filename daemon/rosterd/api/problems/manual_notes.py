@@ -37,9 +37,15 @@ def joint_notes(rows: Iterable[schema.ManualNote]) -> Iterator[schema.ManualNote
         yield {**alike[0], "server": joint_name([row["server"] for row in alike])}
 
 
+def _absence(row: schema.ManualNote) -> str:
+    if not row.get("alive"):
+        return "is away"
+    return "is not served" if row.get("in_haproxy") else "is not in HAProxy"
+
+
 def of_manual_notes(status: schema.Facts) -> Iterator[Problem]:
     for row in joint_notes(status.get("manual_notes", ())):
-        server, absence = row["server"], "is not in HAProxy" if row.get("alive") else "is away"
+        server, absence = row["server"], _absence(row)
         text = f"{row['service']}/{server} {absence}: {note_text(row)}; {how_to_end(server)}"
         yield Problem(kinds.MANUAL_STATE, row["service"], text, node=machine_in(server))
     for out in status.get("still_out", ()):

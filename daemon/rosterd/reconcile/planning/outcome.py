@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, fields, replace
+from collections.abc import Mapping
+from dataclasses import dataclass, field, fields, replace
 from operator import attrgetter
 
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.template_types import ProxyView, Variables
 from rosterd.members.table import Table
-from rosterd.model import Desired
+from rosterd.model import Desired, Server, ServerKey
 from rosterd.model.layered import changed_keys
 from rosterd.policy import Decision, PolicyInput, ServersByBackend, decide
 from rosterd.policy.incremental import Past, decide_changes
@@ -26,6 +27,8 @@ class Outcome:
     view: PolicyInput
     decision: Decision
     desired: Desired
+    away: Mapping[ServerKey, Server] = field(default_factory=dict)
+    """The lines that `desired` has besides those of the decision."""
 
     @property
     def text(self) -> str:

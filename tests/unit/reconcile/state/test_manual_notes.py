@@ -113,7 +113,7 @@ async def test_only_stable_addresses_keep_a_state_while_the_member_is_away(tmp_p
         loop.haproxy.execute("set server nodes/web-2 state drain")
         loop.members(stays, record("web-2", "10.0.0.2", "left"))
         await loop.turns(6)
-        assert "web-2" not in loop.reconciler.haproxy.running.backends["nodes"]
+        assert ("web-2" in loop.reconciler.haproxy.running.backends["nodes"]) is is_stable
         loop.members(stays, web)
         await loop.turns(6)
         server = loop.reconciler.haproxy.running.backends["nodes"]["web-2"]

@@ -1,0 +1,288 @@
+"""A member that is away with a manual state keeps its server: the whole loop, in virtual time."""
+
+from __future__ import annotations
+
+import json
+import time
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import pytest
+
+from rosterd.daemon.stored_away import away_fields, kept_in
+from rosterd.model import AdminState
+from rosterd.policy import decide
+from rosterd.policy.away import MAX_AWAY_SERVERS, away_lines
+from rosterd.policy.candidates import Ports
+from rosterd.reconcile.away_servers import KEEP_S
+from rosterd.recording.frames import FrameEncoder, TimedDecision, advanced, inputs_of, json_of
+from rosterd.settings import ServiceSettings
+from tests.simulation.laws import serving
+from tests.simulation.manner import RELOADING, Manner
+from tests.simulation.world import Node, World, world
+from tests.support.deciding import HOLD, LONGEST, NODES, VIEW, Balancer, web
+
+READY, DRAIN, MAINT = AdminState.READY, AdminState.DRAIN, AdminState.MAINT
+POLLS = {"observe_interval_s": 10.0}
+PLAIN = Manner("with frequent polls", POLLS, {})
+SOON_S = 25.0
+KEY = "nodes", "web-1"
+
+
+class Fleet:
+    """One balancer, with `web-1` and `web-2`."""
+
+    def __init__(self, place: World) -> None:
+        self.cluster, (self.balancer,) = place.cluster, place.balancers
+        self.wait = place.pass_time
+        self.haproxy = self.balancer.haproxy
+
+    async def gossip(self, seconds=SOON_S, **changes):
+        self.cluster.change("web-1", **changes)
+        self.balancer.update_agent(self.cluster)
+        await self.wait(seconds)
+
+    async def join(self, name, address, **tags):
+        self.cluster.nodes[name] = Node(name, address, tags=tuple(tags.items()))
+        await self.gossip()
+
+    async def set(self, state, name="web-1", seconds=SOON_S):
+        self.haproxy.execute(f"set server nodes/{name} state {state}")
+        await self.wait(seconds)
+
+    async def leave_with(self, state):
+        await self.set(state)
+        await self.gossip(status="left")
+
+    @property
+    def reconciler(self):
+        return self.balancer.loop.reconciler
+
+    @property
+    def report(self):
+        return self.balancer.loop.report()
+
+    def state(self, name="web-1"):
+        server = self.reconciler.haproxy.running.backends["nodes"].get(name)
+        return server.state if server else None
+
+
+@asynccontextmanager
+async def fleet_of(directory, manner):
+    async with world(directory, 1, manner) as place:
+        fleet = Fleet(place)
+        await fleet.join("web-1", "10.0.0.1", node="one")
+        await fleet.join("web-2", "10.0.0.2")
+        yield fleet
+
+
+@pytest.fixture
+async def fleet(tmp_path):
+    async with fleet_of(tmp_path, PLAIN) as fleet:
+        yield fleet
+
+
+@pytest.mark.parametrize("state", ["maint", "drain"])
+@pytest.mark.parametrize("status", ["left", "failed"])
+async def test_server_stays_for_an_hour_and_then_the_note_applies(fleet, state, status):
+    await fleet.set(state)
+    await fleet.wait(KEEP_S / 2)
+    await fleet.gossip(KEEP_S - SOON_S, status=status)
+    assert (fleet.state(), fleet.balancer.served_names) == (MAINT, {"web-2"})
+    await fleet.wait(2 * SOON_S)
+    assert fleet.state() is None
+    await fleet.gossip(status="alive")
+    assert fleet.state() is AdminState(state)
+
+
+async def test_hour_begins_with_a_state_that_comes_after_the_failure(fleet):
+    await fleet.gossip(LONGEST - 2 * SOON_S, status="failed")
+    await fleet.set("maint", seconds=KEEP_S - SOON_S)
+    assert fleet.state() is MAINT
+    await fleet.wait(3 * SOON_S)
+    assert fleet.state() is None
+
+
+async def test_member_without_a_state_loses_its_server(fleet):
+    await fleet.gossip(status="left")
+    assert fleet.state() is None
+
+
+@pytest.mark.parametrize("mode", ["runtime", "reload"])
+async def test_state_that_is_found_only_during_the_removal_keeps_the_server(tmp_path, mode):
+    async with fleet_of(tmp_path, Manner(mode, {**POLLS, "apply_mode": mode}, {})) as fleet:
+        await fleet.set("maint", seconds=0.0)
+        await fleet.gossip(status="left")
+        assert fleet.state() is MAINT
+        await fleet.set("ready")
+        assert serving(fleet.balancer) == {"web-1", "web-2"}
+
+
+@pytest.mark.parametrize("how", ["left", "failed", "reaped"])
+@pytest.mark.parametrize(("answers", "held_s"), [(True, LONGEST), (False, HOLD)])
+async def test_enabled_server_is_held_like_that_of_a_failed_member(fleet, how, answers, held_s):
+    await fleet.set("maint")
+    await fleet.gossip(2 * LONGEST, status="failed" if how == "failed" else "left")
+    if how == "reaped":
+        del fleet.cluster.nodes["web-1"]
+        fleet.balancer.update_agent(fleet.cluster)
+    if not answers:
+        fleet.cluster.failures["web-1"] = "L4CON"
+    await fleet.set("ready", seconds=held_s - 1)
+    assert (fleet.state(), fleet.report.manual_notes) == (READY, {})
+    assert ("web-1" in serving(fleet.balancer)) is answers
+    await fleet.wait(2 * SOON_S)
+    assert fleet.state() is None
+    fleet.cluster.failures.clear()
+    await fleet.join("web-1", "10.0.0.1")
+    assert "web-1" in serving(fleet.balancer)
+
+
+async def test_enable_during_a_hold_begins_it_anew(fleet):
+    fleet.cluster.failures["web-1"] = "L4CON"
+    await fleet.set("maint")
+    await fleet.gossip(HOLD - 15, status="failed")
+    await fleet.set("ready", seconds=HOLD - 1)
+    assert fleet.state() is READY
+
+
+async def test_next_leave_of_an_enabled_member_removes_its_server_at_once(fleet):
+    await fleet.leave_with("maint")
+    await fleet.set("ready")
+    await fleet.gossip(status="alive")
+    await fleet.gossip(status="left")
+    assert fleet.state() is None
+
+
+@pytest.mark.parametrize("state", ["maint", "drain"])
+async def test_enable_just_before_the_return_counts(fleet, state):
+    await fleet.leave_with(state)
+    await fleet.set("ready", seconds=0.0)
+    await fleet.gossip(status="alive")
+    assert fleet.state() is READY
+
+
+async def test_enable_just_before_a_reload_counts(tmp_path):
+    async with fleet_of(tmp_path, RELOADING) as fleet:
+        await fleet.leave_with("maint")
+        await fleet.set("ready", seconds=0.0)
+        await fleet.join("web-3", "10.0.0.3")
+        assert serving(fleet.balancer) == {"web-1", "web-2", "web-3"}
+
+
+async def test_drain_that_is_set_meanwhile_returns_as_a_drain(fleet):
+    await fleet.leave_with("maint")
+    await fleet.set("drain")
+    assert (fleet.state(), fleet.report.manual_notes[KEY].state) == (MAINT, DRAIN)
+    await fleet.gossip(status="alive")
+    assert fleet.state() is DRAIN
+
+
+@pytest.mark.parametrize("is_enabled", [False, True])
+async def test_forget_removes_the_server(fleet, is_enabled):
+    await fleet.leave_with("maint")
+    if is_enabled:
+        await fleet.set("ready")
+    assert fleet.reconciler.forget_machine("one")
+    await fleet.wait(SOON_S)
+    assert (fleet.state(), fleet.report.manual_notes) == (None, {})
+
+
+@pytest.mark.parametrize("returns_at_once", [False, True])
+async def test_local_ready_removes_the_server_and_its_state(fleet, returns_at_once):
+    await fleet.leave_with("maint")
+    assert fleet.reconciler.end_notes("web-1")
+    await fleet.gossip(status="alive" if returns_at_once else "left")
+    assert fleet.state() is (READY if returns_at_once else None)
+
+
+@pytest.mark.parametrize("tags", [{"node": "one"}, {}, {"role": "other"}], ids=["new name", "successor", "other role"])
+async def test_member_that_claims_the_address_removes_the_server_for_good(fleet, tags):
+    await fleet.leave_with("maint")
+    await fleet.join("new", "10.0.0.1", **tags)
+    assert (fleet.state(), fleet.state("new")) == (None, None if "role" in tags else READY)
+    fleet.cluster.change("new", status="left")
+    await fleet.gossip()
+    assert fleet.state() is None
+
+
+@pytest.mark.parametrize("state", ["maint", "drain"])
+async def test_return_at_another_address_ends_the_state(fleet, state):
+    await fleet.leave_with(state)
+    await fleet.gossip(status="alive", address="10.0.0.9")
+    assert (fleet.state(), fleet.reconciler.decider.overrides) == (READY, {})
+
+
+async def test_member_that_returns_damped_can_still_be_enabled(fleet):
+    await fleet.set("maint")
+    for status in ("left", "alive") * 8:
+        await fleet.gossip(1.0, status=status)
+    assert (fleet.state(), fleet.balancer.served_names) == (MAINT, {"web-2"})
+    await fleet.set("ready")
+    assert "web-1" in serving(fleet.balancer)
+
+
+async def test_each_port_of_a_range_is_kept_until_the_machine_gives_it_up(fleet):
+    await fleet.gossip(tags=(("port_count", "3"),))
+    ports = [f"web-1:{port}" for port in (3000, 3001, 3002)]
+    for name in ports:
+        await fleet.set("maint", name)
+    await fleet.gossip(status="left")
+    await fleet.set("ready", ports[0])
+    assert list(map(fleet.state, ports)) == [READY, MAINT, MAINT]
+    await fleet.gossip(status="alive", tags=(("port_count", "2"),))
+    assert list(map(fleet.state, ports)) == [READY, MAINT, None]
+
+
+async def test_away_server_takes_no_room_and_is_not_in_the_digest(tmp_path):
+    digests = []
+    for state in ("maint", "ready"):
+        async with fleet_of(tmp_path / state, Manner("small", POLLS, {"max_servers": 2})) as fleet:
+            await fleet.leave_with(state)
+            await fleet.join("web-3", "10.0.0.3")
+            assert serving(fleet.balancer) == {"web-2", "web-3"}
+            report = fleet.report
+            digests += (each.servers_digest for each in (report.desired, report.on_disk, report.runs))
+    assert len(set(digests)) == 1
+
+
+async def test_recording_has_the_enabled_server(fleet):
+    await fleet.leave_with("maint")
+    await fleet.set("ready")
+    outcome, now = fleet.balancer.loop.decisions[-1]
+    frame = FrameEncoder().frame(TimedDecision(outcome, json_of(outcome.revision.settings), now, ""))
+    inputs = inputs_of(advanced({}, frame), now)
+    assert "web-1" in decide(inputs.table, inputs.services, inputs.view, inputs.limits, now).lines["nodes"]
+
+
+async def test_stored_line_keeps_its_age(fleet):
+    await fleet.leave_with("drain")
+    before = replace(fleet.report.away[KEY], since=time.monotonic() - 1000)
+    after = kept_in(json.loads(json.dumps(away_fields({KEY: before}, ()))))[KEY]
+    assert (after.line, after.state) == (before.line, DRAIN)
+    assert after.since == pytest.approx(before.since, abs=5)
+
+
+def lines_of(count, *services):
+    balancer = Balancer(*services)
+    lines = balancer.receives(0, *(web(number) for number in range(1, count + 1))).lines
+    return {(service, name): replace(line, state=MAINT) for service in lines for name, line in lines[service].items()}
+
+
+def away_of(lines, *services, **view):
+    balancer = Balancer(*services)
+    decision = balancer.receives(0)
+    return away_lines(decision, balancer.table, Ports(services), replace(VIEW, away=lines, **view))
+
+
+def test_only_the_newest_servers_are_kept():
+    lines = lines_of(MAX_AWAY_SERVERS + 2, NODES)
+    assert list(away_of(lines, NODES)) == list(lines)[2:]
+
+
+def test_server_goes_if_haproxy_would_refuse_its_line():
+    services = NODES, ServiceSettings(name="tracker", port=9100)
+    lines = lines_of(3, *services)
+    del lines["nodes", "web-2"]
+    view = {"tracked_services": {"tracker": "nodes"}, "template_servers": {"nodes": {"web-3": None}}}
+    assert set(away_of(lines, *services, **view)) == {("nodes", "web-1"), ("tracker", "web-1")}
