@@ -105,8 +105,9 @@ def test_machine_is_taken_out_and_put_back_with_all_of_its_ports(balancer, copie
     run(balancer, "drain", "--local", "web1", "--wait", "20")
 
     balancer.leave(web)
-    balancer.until(lambda: balancer.running_names() == {"web2"}, "all ports to go")
-    balancer.wait_removed(web)
+    web.agent.wait()
+    away = PORTS[:2]
+    balancer.until(lambda: all(balancer.running_server(name).state is AdminState.MAINT for name in away), "maintenance")
     balancer.restart_daemon()
     balancer.add_web_agent(copies[0], "web1", {"port_count": "3"})
     balancer.until(lambda: balancer.running_names() == {"web2", *PORTS}, "the return with another port")
