@@ -338,7 +338,7 @@ class Maximum:
 # A spare is a server that the other rules would remove.
 #
 # - A server whose hold has expired stays while fewer than `min_servers` others are healthy. Healthy spares stay first,
-#   then those whose members were alive last.
+#   then those whose members were alive last. A machine with a range stays whole.
 # - The server of a member that left keeps its traffic while it is healthy and no wanted server is. If the service has
 #   no wanted member it is removed: an operator may shut a service down.
 # - One query can drain many nodes, so the last server that a tag drains keeps its traffic while it is healthy and no
@@ -385,7 +385,9 @@ class Minimum:
         wanted = [each for each in candidates if not each.is_spare and self._takes_traffic(each)]
         answering = self.others.answering + sum(1 for each in wanted if self._is_healthy(each))
         missing = max(0, self.min_servers - answering)
-        overdue = sorted((each for each in spares if each.why == OVERDUE), key=self._rank)[:missing]
+        expired = sorted((each for each in spares if each.why == OVERDUE), key=self._rank)
+        machines = {member_of(each.server.name) for each in expired[:missing]}
+        overdue = [each for each in expired if member_of(each.server.name) in machines]
         wanted += overdue
         needed = list(overdue)
         has_wanted = self.others.take_traffic or bool(wanted)

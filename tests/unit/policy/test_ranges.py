@@ -93,6 +93,15 @@ def test_last_drained_machine_keeps_all_of_its_servers():
     assert [name for name, each in decision.lines["nodes"].items() if each.weight] == ALL
 
 
+@pytest.mark.parametrize(("other", "expected"), [([], ALL), ([machine(2, "failed")], ALL), ([web(2)], ["web-2"])])
+def test_minimum_keeps_one_whole_machine(other, expected):
+    balancer, limits = Balancer(), LIMITS.model_copy(update={"guard_failed_ratio": 1.0})
+    balancer.receives(0, machine(), *(each._replace(status=b"alive") for each in other))
+    view = replace(VIEW, served=balancer.receives(1, machine(1, "failed"), *other).lines)
+    view = replace(view, answering={("nodes", name): True for name in view.served["nodes"]})
+    assert names(decide(balancer.table, [NODES], view, limits, 1 + limits.max_hold_s)) == expected
+
+
 def test_guard_counts_machines():
     balancer = Balancer()
     balancer.receives(0, machine(count=8), web(2), web(3))
