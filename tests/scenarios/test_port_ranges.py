@@ -115,3 +115,17 @@ def test_machine_is_taken_out_and_put_back_with_all_of_its_ports(balancer, copie
     assert {balancer.running_server(name).state for name in PORTS} == {AdminState.DRAIN}
     run(balancer, "ready", "--local", "web1", "--wait", "20")
     until_serving(balancer, "web2", *PORTS)
+
+
+def test_plan_leaves_a_damped_machine_out(balancer, copies):
+    balancer.write_settings({"policy": {"flap_limit": 1, "flap_half_life_s": 3600.0}})
+    web = balancer.add_web_agent(copies[0], "web1", {"port_count": "2"})
+    balancer.add_web(name="web2")
+    until_serving(balancer, "web2", *PORTS[:2])
+    for role in ("other", "backend"):
+        web.agent.set_tags(role=role)
+        balancer.until(lambda role=role: balancer.daemon.member("web1")["tags"]["role"] == role, "the role")
+        balancer.until(lambda: balancer.running_names() == {"web2"}, "all ports to be out")
+    balancer.until(lambda: balancer.daemon.status()["damped"], "the damping")
+    run(balancer, "plan")
+    assert "web1" not in balancer.daemon.command("render").stdout

@@ -470,6 +470,7 @@ def _members(
         table = _table(known, records, revision.settings)
         overridden = bool(now.get("guard_overridden"))
         view = replace(_view(lines), damped_until=damped_until, own=own, guard_overridden=overridden)
+        view = replace(view, strictly_damped_until=damped_until)  # the status lacks a member that was admitted anyway
         view = replace(view, away=dict(_away_lines(now, table)), enabled=dict.fromkeys(_enabled(now), _NOW))
         return table, view, now
     records = records_of(_read_members(file), label_of(file), skipped.__setitem__)
