@@ -220,7 +220,7 @@ class Decider:
             self.served = {**self.served, service: {**self.served.get(service, {}), name: line}}
             if self._membership.table.entry_of(name) is None:
                 self._membership.inherit((name,), now)
-        states = lasting_states(self.overrides, revision.settings)
+        states = lasting_states(self.overrides, revision.settings) if revision.settings.policy.stable_addresses else {}
         away.review(states, self.served, self._membership.table, revision.ports, now)
         away.end_drains(partial(self._has_drained, now=now))
 

@@ -2,7 +2,7 @@
 
 HAProxy loses a manual state with its server, which `away_servers` keeps only for a time. The note of it applies again
 when the member returns with its Serf name and address. That needs stable addresses: otherwise the same name and address
-may be another machine.
+may be another machine. Without them, notes only pass the state of a machine on to its new ports.
 """
 
 from __future__ import annotations
@@ -127,8 +127,10 @@ class ManualNotes:
         """End the pending notes of these servers."""
         self._end([key for key in keys if key in self.pending])
 
-    def clear(self) -> None:
-        self._set({})
+    def end_absent(self, lines: ServersByBackend) -> None:
+        """End the notes of the machines that have no server with a note among these `lines`."""
+        absent = (own for own in _by_machine(self.all).values() if all(_is_away(key, lines) for key in own))
+        self._end([key for own in absent for key in own])
 
     def away(self, lines: ServersByBackend) -> Mapping[ServerKey, ManualNote]:
         """Return the notes of the members that have no server among these `lines`."""
@@ -153,9 +155,7 @@ class ManualNotes:
 
 
 def lasting_states(states: Mapping[ServerKey, AdminState], settings: Settings) -> Mapping[ServerKey, AdminState]:
-    """Return the manual states that outlast their member's absence. In reload mode no file can express a drain."""
-    if not settings.policy.stable_addresses:
-        return {}
+    """Return the manual states that get a note. In reload mode a drain has none, since no file can express it."""
     is_by_reload = settings.proxy.apply_mode == "reload"
     return {key: state for key, state in states.items() if state is AdminState.MAINT or not is_by_reload}
 

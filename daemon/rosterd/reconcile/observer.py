@@ -324,12 +324,8 @@ class Observer:
         In reload mode that is all of them, and no drain has a note, since a configuration file cannot express one.
         """
         manual, settings = self._haproxy.manual, outcome.revision.settings
-        is_by_reload = settings.proxy.apply_mode == "reload"
-        if settings.policy.stable_addresses:
-            manual.notes.follow(
-                lasting_states(manual.all, settings), outcome.decision.lines, outcome.table, time.time()
-            )
-        if is_by_reload:
+        manual.notes.follow(lasting_states(manual.all, settings), outcome.decision.lines, outcome.table, time.time())
+        if settings.proxy.apply_mode == "reload":
             manual.restore_only(())
         elif self._haproxy.running is not None:
             manual.restore_only(outcome.desired.keys)
@@ -339,11 +335,11 @@ class Observer:
         manual, notes = self._haproxy.manual, self._haproxy.manual.notes
         if self._haproxy.running is not None:
             manual.see_enabled(self._haproxy.running.backends)
-        if not revision.settings.policy.stable_addresses:
-            notes.clear()
-        elif notes.all:
+        if notes.all:
             notes.end_outdated(self._membership.table, self._haproxy.running)
             notes.follow_ranges(self._membership.table, revision.ports, lines)
+        if not revision.settings.policy.stable_addresses:
+            notes.end_absent(lines)
         manual.end_unnoted()
 
     def note_late_overrides(self, done: Sequence[Action], before: Running, after: Running) -> None:

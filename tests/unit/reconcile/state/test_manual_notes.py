@@ -120,6 +120,25 @@ async def test_only_stable_addresses_keep_a_state_while_the_member_is_away(tmp_p
         assert (server.state, server.weight) == (DRAIN if is_stable else READY, 100)
 
 
+@pytest.mark.parametrize("before", [{}, {"port_count": "1"}])
+async def test_new_ports_of_a_machine_that_is_out_stay_out_without_stable_addresses(tmp_path, before):
+    policy = SETTINGS.policy.model_copy(update={"stable_addresses": False})
+    async with loop_beside_haproxy(tmp_path, SETTINGS.model_copy(update={"policy": policy})) as loop:
+
+        async def states(status, **tags):
+            loop.members(record("web-1"), record("web-2", "10.0.0.2", status, **tags))
+            await loop.turns(8)
+            servers = loop.reconciler.haproxy.running.backends["nodes"]
+            return {name: each.state for name, each in servers.items() if name != "web-1"}
+
+        (name,) = await states("alive", **before)
+        loop.haproxy.execute(f"set server nodes/{name} state maint")
+        await loop.turns(1)
+        assert await states("alive", port_count="2") == {"web-2:3000": MAINT, "web-2:3001": MAINT}
+        assert await states("left", port_count="2") == {}
+        assert await states("alive", port_count="2") == {"web-2:3000": READY, "web-2:3001": READY}
+
+
 @pytest.mark.parametrize("state", [DRAIN, MAINT])
 def test_agent_check_of_a_new_worker_is_disabled_during_a_manual_state(state):
     """It would end the state. The line of a drained server has weight 0, which is no reason to reload."""
