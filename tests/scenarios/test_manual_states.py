@@ -174,6 +174,7 @@ def test_local_commands_need_no_handler_on_the_node(tmp_path, servers):
         assert site.run("maint", "--local", "web1").returncode == 10
         assert site.run("forget", "web2").returncode == 0
         assert site.notes() == {}
+        balancer.until(lambda: balancer.running_names() == {"web0"}, "their servers to go")
         balancer.wait_served(*(balancer.add_web_agent(node.server, node.name, site.tags) for node in (one, two)))
 
 

@@ -65,9 +65,14 @@ class AwayServers:
     def drains_in_maintenance(self) -> frozenset[ServerKey]:
         return frozenset(key for key, each in self.kept.items() if each.line.state is not each.state)
 
-    def see(self, backends: Mapping[str, Mapping[str, RunningServer]]) -> list[ServerKey]:
-        """End the absences of the servers that an operator has enabled, and return their keys."""
-        shown = {key: backends.get(key[0], {}).get(key[1]) for key in self._all}
+    def see(
+        self, backends: Mapping[str, Mapping[str, RunningServer]], restoring: Container[ServerKey]
+    ) -> list[ServerKey]:
+        """End the absences of the servers that an operator has enabled, and return their keys.
+
+        A new worker has yet to get the states of the servers that are `restoring`.
+        """
+        shown = {key: backends.get(key[0], {}).get(key[1]) for key in self._all if key not in restoring}
         keys = [key for key, each in shown.items() if each and each.state is AdminState.READY and each.has_weight]
         for key in keys:
             self._just_enabled[key] = replace(self._all.pop(key).line, state=AdminState.READY)

@@ -76,8 +76,10 @@ class ManualNotes:
         self._set({key: replace(note, is_pending=True) for key, note in stored.items()})
 
     def end_outdated(self, table: Table, running: Running | None) -> None:
-        """End the pending notes that must not enter the next decision."""
-        self._end([key for key in self.pending if _is_enabled(key, running) or _has_moved(key, self.all[key], table)])
+        """End the pending notes that must not enter the next decision; `servers` sees which of its own are enabled."""
+        enabled = [key for key in self.pending if _is_enabled(key, running) and key not in self.servers.kept]
+        moved = [key for key in self.pending if _has_moved(key, self.all[key], table)]
+        self._end([*enabled, *moved])
 
     def follow_ranges(self, table: Table, ports: Ports, lines: ServersByBackend) -> None:
         """Give the new ports of a machine that is out its state, and end the notes of ports that it has given up."""

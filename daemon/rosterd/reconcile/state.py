@@ -126,7 +126,7 @@ class ManualStates:
 
     def see_enabled(self, backends: Mapping[str, Mapping[str, RunningServer]]) -> None:
         """End the notes of the servers that an operator has enabled while their members are away."""
-        self.notes.end_of_servers(self.away.see(backends))
+        self.notes.end_of_servers(self.away.see(backends, self._restoring))
 
     def end_unnoted(self) -> None:
         """Give up the away servers whose notes have ended. What HAProxy still shows of them is no override."""

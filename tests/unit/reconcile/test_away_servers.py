@@ -170,6 +170,15 @@ async def test_enable_just_before_a_reload_counts(tmp_path):
         assert serving(fleet.balancer) == {"web-1", "web-2", "web-3"}
 
 
+async def test_restart_from_an_outdated_file_is_no_enable(fleet):
+    outdated = fleet.haproxy.config.read_text()
+    await fleet.leave_with("maint")
+    fleet.haproxy.config.write_text(outdated)
+    fleet.haproxy.restart()
+    await fleet.wait(SOON_S)
+    assert (fleet.state(), fleet.balancer.served_names, list(fleet.report.manual_notes)) == (MAINT, {"web-2"}, [KEY])
+
+
 async def test_drain_that_is_set_meanwhile_returns_as_a_drain(fleet):
     await fleet.leave_with("maint")
     await fleet.set("drain")
