@@ -126,8 +126,9 @@ def test_members_return_with_their_manual_states(tmp_path, commit):
         balancer.start()
         for row in before["servers"]:
             balancer.add_web(row["address"], row["server"])
-        balancer.until(lambda: balancer.running_names() >= {"web1", "web2"}, "both servers")
-        balancer.wait_converged()
+            # One at a time, so that the notes differ from the stored ones in between, and are written.
+            balancer.until(lambda row=row: row["server"] in balancer.running_names(), "the server")
+            balancer.wait_converged()
         assert balancer.running_server("web1").state is AdminState.DRAIN
         assert balancer.running_server("web2").state is AdminState.MAINT
         balancer.until(lambda: file.read_text() != compact, "the daemon to write the file")
