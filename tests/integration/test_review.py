@@ -154,6 +154,36 @@ def test_finding_is_a_warning_with_its_place(warnings, case, words):
     assert any(all(word in line for word in words) for line in found), found
 
 
+IDLE = "option idle-close-on-response"
+UNCHECKED = FILE.replace("check OPTIONS", "OPTIONS")
+BY_NAME = "server-template slot 2 localhost:80"
+
+
+@pytest.mark.parametrize(
+    ("kind", "noted", "right"),
+    [
+        (
+            "moving-slots",
+            [{"BACKEND": f"{BY_NAME} init-addr libc,none"}, {"BACKEND": f"default-server init-addr none\n{BY_NAME}"}],
+            [{"BACKEND": BY_NAME}, {"BACKEND": f'{BY_NAME} init-addr "${{ROSTERD_INIT_ADDR-last,libc,none}}"'}],
+        ),
+        (
+            "idle-without-timeout",
+            [{"FRONTEND": IDLE}, {"template": FILE.replace("mode http", f"mode http\n{IDLE}") + STATS}],
+            [{"FRONTEND": f"{IDLE}\ntimeout http-keep-alive 10s"}, {"FRONTEND": f"{IDLE}\nno {IDLE}"}],
+        ),
+        (
+            "unchecked-members",
+            [{"template": UNCHECKED, "BACKEND": "option httpchk"}],
+            [{"template": UNCHECKED}, {"template": UNCHECKED, "BACKEND": "option httpchk\ndefault-server check"}],
+        ),
+    ],
+)
+def test_note_is_given_once_and_not_for_a_file_that_is_right(check, kind, noted, right):
+    found = [check(**case).stdout.count(f"[{kind}]") for case in (*noted, *right)]
+    assert found == [1] * len(noted) + [0] * len(right)
+
+
 def test_each_option_that_can_lose_its_value_is_named_once(warnings):
     """Jinja's `default` does not help, since a missing tag is empty."""
     options = "maxconn {{ server.tags.slots }} maxqueue {{ server.tags.queue | default(5) }}"

@@ -30,6 +30,7 @@ OF_FACTS = {"leave-fails-requests", "static-weights", "contradicted-setting"}
 OF_OTHER_LINES = {
     *("cannot-start", "missing-address", "lost-log", "own-state-file", "own-description", "json-log-replaced"),
     *("ignored-line", "haproxy-warning", "join-fails", "ignored-setting", "slow-render", "unwatched"),
+    *("moving-slots", "idle-without-timeout", "unchecked-members"),
 }
 OF_SETTINGS = {
     *("overridden-setting", "ignored-variable", "deprecated-name", "doubtful-value", "ambiguous-port", "open-gossip"),
@@ -113,9 +114,10 @@ def test_findings_about_other_lines(balancer):
     (balancer.directory / "base.j2").write_text(
         "global\nuid 20000\nlog /nowhere/log local0\ndescription ours\nserver-state-file /dev/null\n"
         + HEAD
-        + 'bind 192.0.2.77:8080\n{% include "rosterd:json-log" %}\noption httplog\n'
-        + backend("nodes", "# {{ 1 // (4 - services.nodes.servers | length) }}")
+        + 'bind 192.0.2.77:8080\n{% include "rosterd:json-log" %}\noption httplog\noption idle-close-on-response\n'
+        + backend("nodes", "option httpchk", "# {{ 1 // (4 - services.nodes.servers | length) }}")
         + "{% block more %}{% endblock %}\nbackend other\nserver a 192.0.2.8:80\n"
+        + "server-template slot 2 localhost:80 init-addr libc,none\n"
     )
     assert ids_of(balancer) == OF_OTHER_LINES
 

@@ -11,14 +11,15 @@ from ipaddress import IPv4Address
 from rosterd.config.renderer import Renders
 from rosterd.config.review.contradicted_keys import contradicted_keys, static_weights
 from rosterd.config.review.finding import Finding, fact_and_remedy
-from rosterd.config.review.host_names import fatal_names, needed_names
+from rosterd.config.review.host_names import fatal_names, moving_slots, needed_names
+from rosterd.config.review.idle_connections import lasting_idle_connections
 from rosterd.config.review.join_reloads import join_reloads
 from rosterd.config.review.kinds import Kind
 from rosterd.config.review.lost_values import lost_values, samples_with
 from rosterd.config.review.old_lines import differences
 from rosterd.config.review.overridden_lines import overridden_description, overridden_json_log
 from rosterd.config.review.repeated_writes import repeated_writes
-from rosterd.config.review.server_lines import fixed_choices, second_writer, unequal_weights
+from rosterd.config.review.server_lines import fixed_choices, second_writer, unchecked_members, unequal_weights
 from rosterd.config.review.sticky_clients import cutting_drains, failing_leaves, missing_cookies, moving_clients
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.samples import sample_backends
@@ -143,6 +144,8 @@ def _of_text(
     yield from repeated_writes(proxies, meant={each.name for each in revision.services if each.retry_on == "all"})
     for proxy in proxies:
         yield from overridden_json_log(proxy)
+        yield from moving_slots(proxy)
+        yield from lasting_idle_connections(proxy)
     assumed = {each.name: assumed_facts(each) for each in revision.services}
     for proxy, service in _with_services(proxies, revision):
         facts = revision.facts[service.name]
@@ -155,6 +158,7 @@ def _of_text(
         yield from second_writer(proxy)
         yield from differences(proxy, service, proxies)
         yield from fixed_choices(proxy)
+        yield from unchecked_members(proxy)
     if sampled.contents and joined.contents:
         yield from overridden_description(sampled.contents)
         # Server lines that break a rule would pass for lines that depend on the servers.

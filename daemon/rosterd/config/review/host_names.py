@@ -1,4 +1,4 @@
-"""Finds servers by host name with which HAProxy refuses the whole configuration once that name stops resolving."""
+"""Finds servers by host name that end all sites once the name stops resolving, or that trade places at a reload."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from collections.abc import Container, Iterator
 from rosterd.config.review.finding import Finding
 from rosterd.config.review.kinds import Kind
 from rosterd.proxy.config_text.diagnostics import advice_for_names
+from rosterd.proxy.config_text.environment import expanded
 from rosterd.proxy.config_text.lines import ConfigLine
 from rosterd.proxy.config_text.proxies import Proxy
 
@@ -42,3 +43,21 @@ def fatal_names(proxy: Proxy, in_dns: Container[str]) -> Iterator[Finding]:
         advice_for_names(with_resolvers=with_resolvers),
         next(iter(names.values())).text,
     )
+
+
+def moving_slots(proxy: Proxy) -> Iterator[Finding]:
+    """Yield a finding for each `server-template` whose slots do not start with their last addresses."""
+    for line in proxy.all("server-template"):
+        methods = expanded(proxy.value_of(line, "init-addr"), {}) or "last"
+        if _HOST_NAME.fullmatch(proxy.address_of(line).lower()) and not methods.startswith("last"):
+            yield Finding(
+                Kind.MOVING_SLOTS,
+                f"in {proxy.title}, `init-addr {methods}` gives the slots of `server-template` their addresses anew at "
+                "each reload, so the manual state of a slot may pass to another machine",
+                f"write `init-addr {_with_last_first(methods)}`",
+                line.text,
+            )
+
+
+def _with_last_first(methods: str) -> str:
+    return ",".join(dict.fromkeys(("last", *methods.split(","))))

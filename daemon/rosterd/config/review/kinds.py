@@ -88,6 +88,9 @@ class Kind(Enum):
     CONTRADICTED_SETTING = "contradicted-setting", NOTE
     SLOW_RENDER = "slow-render", NOTE, "templates.md#text-that-depends-on-which-servers-there-are"
     UNWATCHED = "unwatched", NOTE, "../guide/alerts.md#watch-your-whole-configuration"
+    MOVING_SLOTS = "moving-slots", NOTE, "templates.md#servers-by-host-name"
+    IDLE_WITHOUT_TIMEOUT = "idle-without-timeout", NOTE
+    UNCHECKED_MEMBERS = "unchecked-members", NOTE
 
     def __init__(self, public_id: str, level: Level, page: str = "") -> None:
         self.id = public_id

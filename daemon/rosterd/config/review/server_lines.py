@@ -13,6 +13,10 @@ from rosterd.settings import ServiceSettings
 from rosterd.weights.effective import full_weight
 
 _HAPROXYS_WEIGHT = "1"
+_CHECK_OPTIONS = frozenset(
+    {"httpchk", "smtpchk", "ssl-hello-chk"}
+    | {f"{name}-check" for name in ("tcp", "external", "ldap", "mysql", "pgsql", "redis", "spop")}
+)
 
 
 def unequal_weights(proxy: Proxy, service: ServiceSettings) -> Iterator[Finding]:
@@ -67,6 +71,21 @@ def second_writer(proxy: Proxy) -> Iterator[Finding]:
             Kind.SECOND_WRITER,
             f"in {proxy.title}, a member would serve beside {name_of(serving[0])}, the only active server so far",
             "to keep one writer, write `backup` on the line of every member",
+            proxy.head.heading,
+        )
+
+
+def unchecked_members(proxy: Proxy) -> Iterator[Finding]:
+    """Yield a finding if the section describes a health check that no member gets."""
+    described = [name_of(line) for line in proxy.all("option") if name_of(line) in _CHECK_OPTIONS]
+    lines = members(proxy)
+    is_checked = any(proxy.has_flag(line, "check") or proxy.value_of(line, "track") for line in lines)
+    if described and lines and not is_checked:
+        yield Finding(
+            Kind.UNCHECKED_MEMBERS,
+            f"{proxy.title} has `option {described[-1]}`, but the line in its loop lacks `check`, so a member gets "
+            "requests also while its application is down",
+            "write `check` on that line",
             proxy.head.heading,
         )
 
