@@ -25,6 +25,8 @@ from rosterd.config.rollout import LOOK_EVERY_S, EditRollout
 from rosterd.errors import ProxyError, ReloadPostponed, TemplateError
 from rosterd.members.table import Table
 from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Running, Runtime, Server, member_of
+from rosterd.model.layered import changed_keys
+from rosterd.policy import ServersByBackend
 from rosterd.policy.guard_memory import GuardMemory
 from rosterd.policy.rules import AddressRules
 from rosterd.proxy.installer import Applied, Installer
@@ -204,10 +206,11 @@ class Reconciler:
         await self._observe()
         now = self._clock()
         await self._track_health(now)
-        snapshot, drains = self.agent.snapshot, self.haproxy.manual.away.drains_in_maintenance
+        snapshot, served = self.agent.snapshot, self.decider.served
+        drains = self.haproxy.manual.away.drains_in_maintenance
         goal = await self._find_goal(now)
-        if self.haproxy.manual.away.drains_in_maintenance != drains:
-            # A change between drain and maintenance would undo an `enable server` that has come since the last poll.
+        if self.haproxy.manual.away.drains_in_maintenance != drains or self._removes_by_maintenance(served):
+            # The next step sets a state, which would hide one that an operator has set since the last poll.
             self.polls.request_now(self._clock())
             await self._poll_haproxy()
             goal = await self._find_goal(now)
@@ -303,6 +306,20 @@ class Reconciler:
             return None
         await self._certificates.prepare(outcome.revision.settings)
         return await self._commit(outcome, now)
+
+    def _removes_by_maintenance(self, before: ServersByBackend) -> bool:
+        """Return whether a server of `before` is about to leave by maintenance, where its manual state would last.
+
+        Among many servers, a poll would delay the leave too much.
+        """
+        revision, served = self.rollout.last_good_or_candidate, self.decider.served
+        if served is before or not revision.settings.policy.stable_addresses:
+            return False
+        if self.decider.server_count >= MIN_SERVERS:
+            return False
+        services = changed_keys(before, served) & before.keys() & revision.facts.keys()
+        shrunk = (name for name in services if before[name].keys() - served.get(name, {}).keys())
+        return any(name in revision.cookies or revision.facts[name].leaves_by_maintenance for name in shrunk)
 
     async def _decide(self, now: float) -> Outcome | None:
         """Return the desired state; None if too little is known yet, or the template fails with these members."""

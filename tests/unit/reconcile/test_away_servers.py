@@ -108,9 +108,9 @@ async def test_member_without_a_state_loses_its_server(fleet):
     assert fleet.state() is None
 
 
-@pytest.mark.parametrize("mode", ["runtime", "reload"])
-async def test_state_that_is_found_only_during_the_removal_keeps_the_server(tmp_path, mode):
-    async with fleet_of(tmp_path, Manner(mode, {**POLLS, "apply_mode": mode}, {})) as fleet:
+@pytest.mark.parametrize(("mode", "service"), [("runtime", {}), ("reload", {}), ("runtime", {"sticky": "cookie"})])
+async def test_state_that_is_found_only_during_the_removal_keeps_the_server(tmp_path, mode, service):
+    async with fleet_of(tmp_path, Manner(mode, {**POLLS, "apply_mode": mode}, service)) as fleet:
         await fleet.set("maint", seconds=0.0)
         await fleet.gossip(status="left")
         assert fleet.state() is MAINT
