@@ -66,6 +66,7 @@ def _build(local: Engine, checkout: Checkout, config: Document, builds: Builds, 
     """Build all images, each after its base. Raises Refused.
 
     A Dockerfile finds another service's image by its usual name, so a new base has that name meanwhile.
+    Without buildx, Docker keeps the container of a failed step, as after any build.
     """
     bases: dict[str, str] = {}
     with contextlib.ExitStack() as names:
