@@ -197,7 +197,7 @@ class Messenger:
             return
         audible = (each.announced for each in self._incidents.by_key.values() if each.announced and not each.was_muted)
         lasting = (each.notice for each in audible if not each.notice.finding.is_about_messages)
-        of_newcomer = Outbox().with_news(lasting)
+        of_newcomer = Outbox().with_news(lasting)  # an added receiver gets the problems that still last
         outboxes = {each.id: self._outboxes.get(each.id, of_newcomer) for each in found.of_messages}
         self._outboxes = self._outboxes | outboxes if found.mistakes else outboxes
         self._receivers = found
