@@ -41,13 +41,16 @@ from rosterd.cli.dry_run import revision_of
 from rosterd.cli.first_settings import Choices, ask, assignments, edited, require_choices
 from rosterd.cli.shared_address import SharedAddress
 from rosterd.cli.swap import Swap, needing_servers, require_way_back
+from rosterd.config.good_overrides import GOOD_OVERRIDES
+from rosterd.config.last_good import GOOD_TEMPLATE
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
 from rosterd.config.revision import ConfigRevision
 from rosterd.errors import SetupRefused
 from rosterd.paths import SETTINGS_FILE
+from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.start_check import needs_of
-from rosterd.settings import ServiceSettings, Settings, load
+from rosterd.settings import ProxySettings, ServiceSettings, Settings, load
 from rosterd.system.files import read_text
 from rosterd.system.keepalived import CONFIGURATION
 from rosterd.system.network import read_addresses
@@ -145,12 +148,24 @@ def init(request: Request, *, may_ask: bool) -> Outcome:
         keepalived = None if shared is None else _keepalived(shared, checked.revision, share)
         swap = None if setup.haproxy_is_ours() else _swap_or_refusal(request, checked.revision, report)
         setup.set_up_agent((*_action(request.token_source), *_node_options(request.name, choices)))
-        setup.start_daemon()
+        is_prepared = request.only_prepares and setup.daemon_runs()
+        is_first_start = swap is not None or not (setup.has_begun or setup.haproxy_is_ours())
+        setup.start_daemon(_of_earlier_runs(loaded.proxy) if is_first_start and not is_prepared else ())
         if not request.only_prepares:
             _serve(setup, checked.text, swap, keepalived)
     is_done = request.only_prepares or wait_until_ready()
     problem = "" if is_done else "the daemon is not ready yet: `rosterd status` says why. All else is done"
     return Outcome(loaded, frozenset(changes | setup.changes), setup.haproxy_is_ours(), problem)
+
+
+def _of_earlier_runs(proxy: ProxySettings) -> tuple[Path, ...]:
+    """Return what a daemon leaves of its configuration, as after --prepare or a failed swap.
+
+    Without a HAProxy to try an edit, a daemon writes its last good configuration, and not the one that was checked.
+    """
+    file = ConfigFile(proxy.config_file, proxy.state_dir)
+    kept = (proxy.state_dir / name for name in (GOOD_TEMPLATE, GOOD_OVERRIDES))
+    return proxy.config_file, file.good, file.server_state, *kept
 
 
 def _serve(setup: BalancerSetup, text: str, swap: Swap | None, keepalived: str | None) -> None:

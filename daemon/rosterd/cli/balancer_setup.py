@@ -70,6 +70,9 @@ class BalancerSetup:
         except psutil.Error:
             return False
 
+    def daemon_runs(self) -> bool:
+        return _shown("rosterd", "MainPID") != "0"
+
     def set_up_agent(self, arguments: Sequence[str]) -> None:
         """Have `rosterd-node` start the agent with these arguments, in place of the one of Debian's package `serf`."""
         if _is("enabled", "serf"):
@@ -85,15 +88,21 @@ class BalancerSetup:
         settings = self._agent_settings.read_bytes() if self._agent_settings.exists() else None
         return settings, _shown(AGENT_UNIT, "InvocationID")
 
-    def start_daemon(self) -> None:
-        """Start the daemon, and wait for its file. HAProxy stays as it is, and so does the next boot."""
-        if _shown("rosterd", "MainPID") == "0":
+    def start_daemon(self, outdated: Sequence[Path] = ()) -> None:
+        """Start the daemon, and wait for its file. HAProxy stays as it is, and so does the next boot.
+
+        With `outdated` files of an earlier daemon, it starts afresh without them.
+        """
+        if not self.daemon_runs():
             self.changes.add("daemon")
-            if not self.has_begun:  # a file that an earlier run has left would pass for today's
-                self._config_file.unlink(missing_ok=True)
-            if not self._config_file.exists():
+            if outdated or not self._config_file.exists():
                 self._undo.callback(self._config_file.unlink, missing_ok=True)
             self._undo.callback(_try, "systemctl", "stop", "rosterd")
+        elif outdated:
+            self.changes.add("daemon")
+            _run("systemctl", "stop", "rosterd", problem="the daemon does not stop")
+        for path in outdated:
+            path.unlink(missing_ok=True)
         # `start` alone would start HAProxy too, and wait until that runs with the daemon's file.
         command = ("systemctl", "start", "--no-block", "--job-mode=ignore-requirements", "rosterd")
         _run(*command, problem="the daemon does not start")

@@ -58,7 +58,7 @@ class ConfigFile:
     def __init__(self, path: Path, state_dir: Path) -> None:
         # A link stays: the file that it points to is replaced.
         self._target = Path(os.path.realpath(path))
-        self._good = state_dir / f"{path.name}.good"
+        self.good = state_dir / f"{path.name}.good"
         self._pending = self._target.with_name(f".{self._target.name}.pending")
         self._rejected = self._target.with_name(f"{self._target.name}.rejected")
         self._marked: str | None = None
@@ -87,7 +87,7 @@ class ConfigFile:
 
     def read_good(self) -> str | None:
         """Return the last text that HAProxy was proven to run; None if there never was one."""
-        return _read(self._good)
+        return _read(self.good)
 
     def known_good(self) -> str | None:
         """Return the last text that HAProxy was proven to run; None if there never was one, or it cannot be read."""
@@ -109,7 +109,7 @@ class ConfigFile:
             self._write_hosts(self.read() or "")
             if stamp_of(self._counters):
                 self.write_counters("")
-        for path in (self._target, self._good, self._rejected, self._hosts, self.server_state, self._counters):
+        for path in (self._target, self.good, self._rejected, self._hosts, self.server_state, self._counters):
             with contextlib.suppress(ConfigFileError):  # such as on a read-only disk; the next write replaces it
                 self.discard(place_beside(path))
 
@@ -200,11 +200,11 @@ class ConfigFile:
 
     def mark_good(self, text: str) -> None:
         """Keep `text` as the last known good text. The copy has the mode and owner of the file."""
-        if self._marked is None and not _is_wider(self._good, self._target):
+        if self._marked is None and not _is_wider(self.good, self._target):
             self._marked = self.read_good()
         if text == self._marked:
             return
-        self._replace(self._good, text)
+        self._replace(self.good, text)
         self._marked = text
 
     def keep_rejected(self, text: str) -> Path:
