@@ -150,7 +150,7 @@ def init(request: Request, *, may_ask: bool) -> Outcome:
         setup.set_up_agent((*_action(request.token_source), *_node_options(request.name, choices)))
         is_prepared = request.only_prepares and setup.daemon_runs()
         is_first_start = swap is not None or not (setup.has_begun or setup.haproxy_is_ours())
-        setup.start_daemon(_of_earlier_runs(loaded.proxy) if is_first_start and not is_prepared else ())
+        setup.start_daemon(of_earlier_runs(loaded.proxy) if is_first_start and not is_prepared else ())
         if not request.only_prepares:
             _serve(setup, checked.text, swap, keepalived)
     is_done = request.only_prepares or wait_until_ready()
@@ -158,14 +158,16 @@ def init(request: Request, *, may_ask: bool) -> Outcome:
     return Outcome(loaded, frozenset(changes | setup.changes), setup.haproxy_is_ours(), problem)
 
 
-def _of_earlier_runs(proxy: ProxySettings) -> tuple[Path, ...]:
+def of_earlier_runs(proxy: ProxySettings) -> tuple[Path, ...]:
     """Return what a daemon leaves of its configuration, as after --prepare or a failed swap.
 
     Without a HAProxy to try an edit, a daemon writes its last good configuration, and not the one that was checked.
+    A file outside of the state directory may be the operator's.
     """
     file = ConfigFile(proxy.config_file, proxy.state_dir)
     kept = (proxy.state_dir / name for name in (GOOD_TEMPLATE, GOOD_OVERRIDES))
-    return proxy.config_file, file.good, file.server_state, *kept
+    paths = (proxy.config_file, file.good, file.server_state, *kept)
+    return tuple(path for path in paths if path.resolve().is_relative_to(proxy.state_dir.resolve()))
 
 
 def _serve(setup: BalancerSetup, text: str, swap: Swap | None, keepalived: str | None) -> None:

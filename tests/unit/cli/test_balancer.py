@@ -2,8 +2,8 @@
 
 import pytest
 
-from rosterd.cli.balancer import PortInUse, line_for_nodes, obstacle
-from rosterd.settings import Settings
+from rosterd.cli.balancer import PortInUse, line_for_nodes, obstacle, of_earlier_runs
+from rosterd.settings import ProxySettings, Settings
 
 DEBIAN_DEFAULTS = (
     '# Change the config file location if needed\n#CONFIG="/etc/haproxy/haproxy.cfg"\n#EXTRAOPTS="-de -m 16"\n'
@@ -24,6 +24,14 @@ def test_machine_with_free_ports_may_become_a_balancer() -> None:
 )
 def test_obstacle_is_reported_with_the_remedy(in_use: PortInUse, defaults: str, found: str) -> None:
     assert found in obstacle([80, 1936], [in_use], defaults)
+
+
+def test_first_start_removes_only_files_of_the_state_directory(tmp_path) -> None:
+    ours, theirs = tmp_path / "state/haproxy.cfg", tmp_path / "haproxy.cfg"
+    assert ours in of_earlier_runs(ProxySettings(state_dir=ours.parent, config_file=ours))
+    assert {each.parent for each in of_earlier_runs(ProxySettings(state_dir=ours.parent, config_file=theirs))} == {
+        ours.parent
+    }
 
 
 def test_token_for_web_nodes_is_not_an_argument_of_the_command() -> None:
