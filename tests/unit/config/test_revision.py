@@ -101,7 +101,7 @@ class TestBlueprint:
         own, six, seven = ip_address("10.0.0.9"), ip_address("2001:db8::1"), ip_address("10.0.0.7")
         local = ip_address("127.0.0.1")
         explicit = {(six, 8080), (six, 85), (seven, 90), (seven, 91), (seven, 6379), (local, 1936)}
-        made = blueprint_of(settings, template("a"))
+        made = blueprint_of(settings, compile_template(SHIPPED_SOURCE, "t.j2"))
         by_bind = {(address, port) for address in (own, six, seven, local) for port in range(1, 10_000)}
         assert {at for at in by_bind if at in made.listens_at(frozenset())} == explicit
         every = {(own, port) for port in (80, 82, 83, 84, 5432)}
