@@ -17,6 +17,7 @@ from docker.errors import NotFound
 from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.apply.desired import DesiredService, Version, desired_state
 from rosterd_ctl.apply.diagnosis import warn_if_killed
+from rosterd_ctl.apply.fencing import fence_rivals
 from rosterd_ctl.apply.migration import running_migrations
 from rosterd_ctl.apply.result import Result, Setbacks
 from rosterd_ctl.apply.verify import STEADY_S, Fault, Observation
@@ -65,6 +66,8 @@ class Convergence:
         """Why the outcome cannot be known. The release then stays unfinished."""
         self._errors: dict[str, str] = {}
         """Why a service could not be put right."""
+        self._displaced: set[str] = set()
+        """The data services that were stopped as rivals. They are not started again."""
 
     def converge(self, unknown: Sequence[str] = (), setbacks: Setbacks | None = None) -> Result:
         """Return how the release has ended. If `unknown` gives any reason, it stays unfinished."""
@@ -75,7 +78,7 @@ class Convergence:
             states = self._survey()
             self._desired = desired_state(self._records.history, attempt, states)
             for desired in self._desired:
-                if any(desired.missing_count(state) for state in states):
+                if desired.name not in self._displaced and any(desired.missing_count(state) for state in states):
                     with self._isolating_failure(desired):
                         self._bring_up(desired, states)
                     states = self._survey()
@@ -141,6 +144,8 @@ class Convergence:
             self._remove(obsolete)
         policies = {replica.id: replica.restart_policy for replica in desired.before}
         for host, container in stopped:
+            if desired.kind is Kind.DATA:
+                self._displaced.update(fence_rivals(host, self._context.project, self._records.history, container))
             print_message(f"{desired.name}: starting {container.name} of {container.origin} on {host.name}")
             if policy := policies.get(container.short_id):  # a swap has turned it off
                 set_restart_policy(host.engine.api, container.id, policy)

@@ -53,13 +53,9 @@ def findings(project: str, endings: Sequence[Ending], diffs: Diffs, limit_s: flo
     """
     if not endings:
         return []
-    deadline = time.monotonic() + limit_s
     searches: dict[str, list[_Search]] = {}
-    for ending in endings:
-        searches.setdefault(ending.container.service, []).append(_Search(project, ending, deadline))
-        diffs.begin(ending.host, ending.container)
-    with waiting("looking for files outside the volumes"):
-        in_parallel(lambda search: search.run(diffs), [search for own in searches.values() for search in own])
+    for search in _run_searches(project, endings, diffs, limit_s):
+        searches.setdefault(search.ending.container.service, []).append(search)
     found = []
     for service, own in searches.items():
         if with_files := [search for search in own if search.places]:
@@ -69,9 +65,40 @@ def findings(project: str, endings: Sequence[Ending], diffs: Diffs, limit_s: flo
     return found
 
 
-def _describe_places(service: str, searches: Sequence[_Search]) -> Finding:
+def describe_losses(project: str, endings: Sequence[Ending], diffs: Diffs, limit_s: float) -> list[str]:
+    """Return a sentence for each container, on what its removal by hand deletes."""
+    sentences = []
+    for search in _run_searches(project, endings, diffs, limit_s):
+        host, name = search.ending.host, search.ending.container.name
+        sentence = f"Removing {name} on {host.name} deletes what it has stored in no volume"
+        listing = docker_on(host.url, "diff", name)
+        if not search.is_finished:
+            examples = f", such as {_listed_places([search])}" if search.places else ""
+            sentences.append(f"{sentence}{examples}: {listing} lists that")
+        elif search.places:
+            sentences.append(f"{sentence}: {_listed_places([search])}")
+        else:
+            sentences.append(f"{sentence}, which seems to be no more than logs and temporary files")
+    return sentences
+
+
+def _run_searches(project: str, endings: Sequence[Ending], diffs: Diffs, limit_s: float) -> list[_Search]:
+    deadline = time.monotonic() + limit_s
+    searches = [_Search(project, ending, deadline) for ending in endings]
+    for ending in endings:
+        diffs.begin(ending.host, ending.container)
+    with waiting("looking for files outside the volumes"):
+        in_parallel(lambda search: search.run(diffs), searches)
+    return searches
+
+
+def _listed_places(searches: Sequence[_Search]) -> str:
     places = sorted({place for search in searches for place in search.places}, key=lambda path: (path.count("/"), path))
-    fact = f"what it has stored in no volume is deleted with its container: {first_of(places, _SHOWN_PLACES)}"
+    return first_of(places, _SHOWN_PLACES)
+
+
+def _describe_places(service: str, searches: Sequence[_Search]) -> Finding:
+    fact = f"what it has stored in no volume is deleted with its container: {_listed_places(searches)}"
     remedy = (
         "There may be more, such as logs. Only a mount keeps files: see "
         "docs/guide/data.md#keep-files-that-are-in-no-volume\n"

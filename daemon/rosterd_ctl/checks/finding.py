@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from rosterd_ctl.checks.kinds import Check
+from rosterd_ctl.remote.removals import Removal
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +20,8 @@ class Finding:
     """It goes on with the fact's sentence, unless it begins with a capital letter. It may have several lines."""
     may_stop_scripts: bool = True
     """False for a case that its check has missed in an earlier release, where a script with `--accept` went on."""
+    removals: Sequence[Removal] = field(default=(), compare=False)
+    """The containers that it advises to remove. What that deletes is added before it is printed."""
 
     @property
     def text(self) -> str:

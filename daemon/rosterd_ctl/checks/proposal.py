@@ -8,8 +8,8 @@ from functools import cached_property
 
 from rosterd_ctl.checks.kinds import Check, Command
 from rosterd_ctl.planning.definitions import Definitions
-from rosterd_ctl.planning.plan import Plan, Request
-from rosterd_ctl.project.model import Project, Service
+from rosterd_ctl.planning.plan import Plan, Request, Step
+from rosterd_ctl.project.model import Mount, Project, Service
 from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.state.history import History
 
@@ -62,6 +62,16 @@ class Proposal:
         for service in self.created:
             for host in self.hosts_of(service):
                 yield service, host
+
+    def started_mounts(self, step: Step, host: HostState) -> list[Mount]:
+        """Return the mounts of the containers that a step starts on a host."""
+        if step.action.keeps_container:
+            return [mount for container in host.of(step.service.name) for mount in container.mounts.values()]
+        return self.definitions.mounts(step.service, host)
+
+    def has_left(self, service: str) -> bool:
+        """Return whether the requested project lacks a service, also under another profile."""
+        return service not in self.project.services and service not in self.request.inactive
 
     def has_containers(self, service: Service) -> bool:
         return any(host.of(service.name) for host in self.hosts)

@@ -5,15 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from rosterd_ctl.checks import renames
 from rosterd_ctl.checks.finding import Finding
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
-from rosterd_ctl.checks.routes import routes_in
 from rosterd_ctl.hints import docker_on
 from rosterd_ctl.project.model import Kind, Service
-from rosterd_ctl.remote.running import Container, HostState
+from rosterd_ctl.remote.removals import Removal
+from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.remote.serving import Serving
-from rosterd_ctl.state.drift import describe_restored, describe_stopped, drift
+from rosterd_ctl.state.drift import describe_restored, describe_stopped, drift, misplaced_data
 from rosterd_ctl.state.history import History
 
 _RUN_BY_COMPOSE: Final = ("pre_start", "post_start", "pre_stop", "models", "provider", "use_api_socket")
@@ -22,7 +23,7 @@ _RUN_BY_COMPOSE: Final = ("pre_start", "post_start", "pre_stop", "models", "prov
 
 def findings(proposal: Proposal) -> Iterator[Finding]:
     yield from _drift(proposal)
-    yield from _renamed_services(proposal)
+    yield from renames.findings(proposal)
     for service in proposal.created:
         yield from _unsupported_keys(service)
         yield from _missing_restart_policy(service, proposal.history)
@@ -44,60 +45,18 @@ def ended_drains(proposal: Proposal, serving: Serving) -> Iterator[Finding]:
                 yield Finding(Check.ENDED_DRAIN, "", fact, remedy)
 
 
-def removal_command(container: Container, host: HostState) -> str:
-    """Return the commands that remove a container. They stop it first, since `rm --force` would kill a database."""
-    remove = docker_on(host.url, "rm", container.name)
-    if container.is_running:
-        return f"{docker_on(host.url, 'stop', container.name)} and {remove}"
-    return str(remove)
-
-
 def _drift(proposal: Proposal) -> Iterator[Finding]:
     """Yield how the hosts differ from the last release, unless the advice would be this very command."""
     request, hosts, history = proposal.request, proposal.hosts, proposal.history
     restarted = request.named if request.is_restart else ()
+    departing = [name for name in history.services if proposal.has_left(name)]
     rolled_back = proposal.created if request.is_rollback else ()
     needless = {describe_restored(service.name, hosts, history) for service in rolled_back}
     needless.update(map(describe_stopped, proposal.created_names))
-    for difference in drift(hosts, history, skipped=restarted):
+    removals = misplaced_data(hosts)
+    for difference in drift(hosts, history, skipped={*restarted, *departing}):
         if difference not in needless:
-            yield Finding(Check.DRIFT, "", difference)
-
-
-def _renamed_services(proposal: Proposal) -> Iterator[Finding]:
-    """Yield how a new service collides with one that has left the file, and may be its earlier name."""
-    known = {*proposal.project.services, *proposal.request.inactive}
-    departing: list[tuple[HostState, Container]] = []
-    for host in proposal.hosts:
-        departing += [(host, container) for container in host.containers if container.service not in known]
-    for service in proposal.created:
-        if not proposal.has_containers(service):
-            for host, container in departing:
-                for fact, remedy in _collisions(proposal, service, host, container):
-                    yield Finding(Check.RENAMED_SERVICE, service.name, fact, remedy)
-
-
-def _collisions(proposal: Proposal, service: Service, there: HostState, old: Container) -> Iterator[tuple[str, str]]:
-    """Yield the route and the data that a new service would take from a container, each with the remedy."""
-    removal = removal_command(old, there)
-    if shared := routes_in(service.labels) & routes_in(old.labels):
-        yield (
-            f"{min(shared)} belongs to {old.service}",
-            f"keep that name, or remove {old.name} on {there.name} first, which interrupts the site: {removal}",
-        )
-    for host in proposal.hosts_of(service):
-        for mount in proposal.definitions.mounts(service, host):
-            before = old.mounts.get(mount.target)
-            if not mount.holds_data or not before or not before.holds_data:
-                continue
-            if (there.name, before.source) != (host.name, mount.source):
-                yield (
-                    f"it would not get the data of {old.service}, {before.source} on {there.name}",
-                    f"keep the name {old.service} for this deploy, or run {removal}",
-                )
-            elif old.is_running:
-                stop = docker_on(host.url, "stop", old.name)
-                yield f"it would write {mount.source} beside {old.name}", f"first run {stop}"
+            yield Finding(Check.DRIFT, "", difference, removals=removals.get(difference, ()))
 
 
 def _unsupported_keys(service: Service) -> Iterator[Finding]:
@@ -134,8 +93,10 @@ def _taken_name(service: Service, host: HostState) -> Iterator[Finding]:
     siblings = [holder for holder in host.holders_of(name, ()) if holder.service != service.name]
     for other in (*host.neighbours, *siblings):
         if name and other.name == name:
-            remedy = f"change container_name, or run {removal_command(other, host)}"
-            yield Finding(Check.TAKEN_NAME, service.name, f"another container on {host.name} is called {name}", remedy)
+            removal = Removal(host, other)
+            fact = f"another container on {host.name} is called {name}"
+            remedy = f"change container_name, or run {removal.command}"
+            yield Finding(Check.TAKEN_NAME, service.name, fact, remedy, removals=[removal])
 
 
 def _removals(proposal: Proposal) -> Iterator[Finding]:

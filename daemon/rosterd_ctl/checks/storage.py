@@ -8,7 +8,6 @@ from rosterd_ctl.checks.finding import Finding
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.network import has_same_driver
 from rosterd_ctl.checks.proposal import Proposal
-from rosterd_ctl.checks.services import removal_command
 from rosterd_ctl.hints import docker_on, rosterctl
 from rosterd_ctl.planning.definitions import Definitions, lenders
 from rosterd_ctl.planning.missing_data import missing_data
@@ -16,6 +15,7 @@ from rosterd_ctl.planning.placement import shipped_path
 from rosterd_ctl.planning.plan import Step
 from rosterd_ctl.project.model import Kind, Project, Service, Storage
 from rosterd_ctl.project.ownership import stays_readable
+from rosterd_ctl.remote.removals import Removal
 from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.state.endpoints import Neighbours
 
@@ -57,11 +57,7 @@ def may_take_data(project: Project, hosts: Collection[HostState]) -> bool:
 def _missing_data(proposal: Proposal, step: Step) -> Iterator[Finding]:
     service = step.service
     for host in proposal.hosts_of(service):
-        if step.action.keeps_container:
-            mounts = [mount for container in host.of(service.name) for mount in container.mounts.values()]
-        else:
-            mounts = proposal.definitions.mounts(service, host)
-        for fact, remedy in missing_data(mounts, host):
+        for fact, remedy in missing_data(proposal.started_mounts(step, host), host):
             yield Finding(Check.MISSING_DATA, service.name, fact, remedy)
 
 
@@ -99,12 +95,13 @@ def _volume_conflicts(project: Project, service: Service, host: HostState) -> It
                 yield Finding(Check.MISSING_VOLUME, service.name, fact, remedy)
         elif present is not None and not has_same_driver(volume, present):
             users = [user for user in host.containers if any(mount.source == name for mount in user.mounts.values())]
-            steps = [*(removal_command(user, host) for user in users), str(docker_on(host.url, "volume", "rm", name))]
+            removals = [Removal(host, user) for user in users]
+            steps = [*(removal.command for removal in removals), str(docker_on(host.url, "volume", "rm", name))]
             fact = f"the driver of the volume {name} has changed, which would empty it"
             remedy = (
                 f"undo that change, or remove the volume on {host.name} if it has no data, with {', then '.join(steps)}"
             )
-            yield Finding(Check.CHANGED_VOLUME, service.name, fact, remedy)
+            yield Finding(Check.CHANGED_VOLUME, service.name, fact, remedy, removals=removals)
 
 
 def _mounted_sources(service: Service, host: HostState) -> set[str]:

@@ -14,7 +14,7 @@ from rosterd_ctl.checks.review import review
 from rosterd_ctl.checks.services import ended_drains
 from rosterd_ctl.commands.moving import Moving
 from rosterd_ctl.commands.session import Session
-from rosterd_ctl.commands.stored_files import check_release
+from rosterd_ctl.commands.stored_files import check_release, with_losses
 from rosterd_ctl.planning.plan import Plan
 from rosterd_ctl.state.drift import describe_retired
 
@@ -24,7 +24,7 @@ def check_plan(
 ) -> tuple[Plan, Report]:
     """Return the plan with the copies for its late volumes, and the report of all findings. Raises Refused."""
     report = Report(session.consent(proposal.command), has_steps=not proposal.plan.is_empty)
-    report.add([*earlier, *review(proposal)])
+    report.add([*earlier, *(with_losses(session, finding) for finding in review(proposal))])
 
     # The plan of a move may assume that containers are gone. Their files are still there to lose.
     present = replace(proposal, hosts=session.seen.states)

@@ -14,6 +14,7 @@ from docker.errors import APIError
 
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.commands.shared_names import shared_name_warnings
+from rosterd_ctl.commands.stored_files import naming_losses
 from rosterd_ctl.console import ignore_interrupts, print_message
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.feeder import STDIN, Feeder
@@ -75,7 +76,10 @@ def _container_to_enter(session: Session, service: str, index: int | None) -> on
 def run(session: Session, call: Call, entrypoint: str | None) -> int:
     """Run a command in a new container, and return its exit code. The engine removes the container at its end."""
     seen, urls = session.survey(), session.chosen.selection.hosts
-    job = one_off.one_off(call.service, seen.states, seen.history, urls, has_command=bool(call.command or entrypoint))
+    with naming_losses(session):
+        job = one_off.one_off(
+            call.service, seen.states, seen.history, urls, has_command=bool(call.command or entrypoint)
+        )
     document = job.document()
     for warning in shared_name_warnings(session):
         print_message(f"warning: {warning}")

@@ -26,6 +26,7 @@ from rosterd_ctl.commands.checking import check_plan
 from rosterd_ctl.commands.external import record_external
 from rosterd_ctl.commands.moving import Moving
 from rosterd_ctl.commands.session import Session
+from rosterd_ctl.commands.stored_files import naming_losses
 from rosterd_ctl.console import print_message, print_table
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.planning.failed_moves import origins_after
@@ -55,12 +56,13 @@ def release_version(  # noqa: PLR0913  the optional ones are keywords
     rollback_to: int | None = None,
 ) -> None:
     """Plan the release of another version, and carry it out. Raises CtlError unless that version runs in the end."""
-    moving = Moving(session, request, copies_data=copies_data, allows_new_data=allows_new_data)
-    request, states = moving.request, moving.states
-    if allows_new_data:
-        states = [state.without_missing() for state in states]
-    request = with_neighbours(session, request)
-    proposal = Proposal(request, make_plan(request, states, moving.history), states, moving.history)
+    with naming_losses(session):
+        moving = Moving(session, request, copies_data=copies_data, allows_new_data=allows_new_data)
+        request, states = moving.request, moving.states
+        if allows_new_data:
+            states = [state.without_missing() for state in states]
+        request = with_neighbours(session, request)
+        proposal = Proposal(request, make_plan(request, states, moving.history), states, moving.history)
     Releaser(session, proposal, findings, commit, rollback_to=rollback_to, moving=moving).release()
 
 

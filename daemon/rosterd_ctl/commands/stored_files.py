@@ -1,8 +1,10 @@
-"""Looks for the stored files of the containers that a command removes."""
+"""Looks for the stored files of the containers that a command removes, or advises to remove."""
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 from rosterd_ctl.checks import file_search, late_volumes, stored_files
@@ -13,16 +15,20 @@ from rosterd_ctl.checks.kinds import Check, Command
 from rosterd_ctl.checks.proposal import Proposal
 from rosterd_ctl.checks.under_mounts import find_covered
 from rosterd_ctl.commands.session import Session
+from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning.late_copies import LateCopy
 from rosterd_ctl.remote.engine import TIMEOUT_S
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.journals import WAL_REMEDY, wal_warnings
+from rosterd_ctl.remote.removals import RefusedUntilRemoval, Removal
 from rosterd_ctl.remote.running import Container
 
 LIMIT_S: Final = 2.0
 """For a search whose result cannot stop the command."""
 ROLLBACK_LIMIT_S: Final = 10.0
 """The site may be broken meanwhile."""
+ADVICE_LIMIT_S: Final = 5.0
+"""For a container that a message advises to remove. A monitoring system may be waiting for the status."""
 
 
 def check_release(session: Session, proposal: Proposal, *, copies_data: bool) -> tuple[list[LateCopy], list[Finding]]:
@@ -55,6 +61,29 @@ def check_down(session: Session) -> list[Finding]:
         findings += [Finding(Check.SQLITE_WAL, ending.container.service, fact, WAL_REMEDY) for fact in facts]
     consent = session.consent(Command.DEPLOY)  # the file accepts a warning for every command
     return [finding for finding in findings if not consent.is_meant(finding)]
+
+
+def describe_losses(session: Session, removals: Sequence[Removal]) -> list[str]:
+    """Return a sentence for each of these containers, on what its removal deletes."""
+    endings = [Ending(session.host_named(each.host.name), each.container, (), is_thorough=True) for each in removals]
+    return file_search.describe_losses(session.project, endings, session.diffs, ADVICE_LIMIT_S) if endings else []
+
+
+def with_losses(session: Session, finding: Finding) -> Finding:
+    """Return a finding with what the removals that it advises would delete."""
+    if not finding.removals:
+        return finding
+    lines = filter(None, [finding.remedy, *describe_losses(session, finding.removals)])
+    return replace(finding, remedy="\n".join(lines))
+
+
+@contextlib.contextmanager
+def naming_losses(session: Session) -> Iterator[None]:
+    """Add the same to a refusal of the planner."""
+    try:
+        yield
+    except RefusedUntilRemoval as refusal:
+        raise Refused("\n".join([str(refusal), *describe_losses(session, refusal.removals)])) from None
 
 
 def _removed_by_release(session: Session, proposal: Proposal, saved: Mapping[str, Sequence[str]]) -> Iterator[Ending]:

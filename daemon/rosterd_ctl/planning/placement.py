@@ -10,12 +10,13 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from rosterd_ctl.errors import Refused
-from rosterd_ctl.hints import docker_on, rosterctl
+from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.project import units
 from rosterd_ctl.project.graphs import inverted
 from rosterd_ctl.project.model import APP, Kind, Mount, Project, Service, Storage
 from rosterd_ctl.project.ownership import ownership_of
-from rosterd_ctl.remote.running import HostState, project_folder
+from rosterd_ctl.remote.removals import RefusedUntilRemoval, Removal
+from rosterd_ctl.remote.running import Container, HostState, project_folder
 from rosterd_ctl.state.history import Layout
 
 
@@ -136,9 +137,10 @@ def _first_host(
 def _host_with_data(service: Service, names: set[str], listed: Sequence[HostState]) -> HostState:
     """Return the one host that has a service's data. Raises Refused if there are several, or if it is not listed."""
     if len(names) > 1:
-        raise Refused(
+        raise RefusedUntilRemoval(
             f"{service.name} has data on {' and '.join(sorted(names))}, which may differ: remove its containers "
-            "where they do not belong, and name its host in its own x-rosterd.hosts"
+            "where they do not belong, and name its host in its own x-rosterd.hosts",
+            *(Removal(host, container) for host in listed for container in host.of(service.name)),
         )
     _refuse_move(service, names, listed)
     return next(host for host in listed if host.name in names)
@@ -217,10 +219,12 @@ def _paths(
     paths = {source: path for source, path in before.paths.get(host.name, {}).items() if path not in host.untouched}
     for container, mount, path in _paths_in_use(project.name, services, host):
         if paths.setdefault(mount.source, path) != path:
-            raise Refused(
-                f"{mount.source} is {paths[mount.source]} on {host.name}, but {container} uses {path}. To return "
-                f"to the first, run {docker_on(host.url, 'rm', '--force', container)}, and then {rosterctl('deploy')}. "
-                "To keep the second, write it into the Compose file as an absolute path"
+            removal = Removal(host, container)
+            raise RefusedUntilRemoval(
+                f"{mount.source} is {paths[mount.source]} on {host.name}, but {container.name} uses {path}. To return "
+                f"to the first, run {removal.forced_command}, and then {rosterctl('deploy')}. "
+                "To keep the second, write it into the Compose file as an absolute path",
+                removal,
             )
     for mount in sorted(relative, key=lambda each: each.source):
         if mount.source not in paths:
@@ -232,7 +236,7 @@ def _paths(
     return paths
 
 
-def _paths_in_use(project: str, services: Sequence[Service], host: HostState) -> Iterator[tuple[str, Mount, str]]:
+def _paths_in_use(project: str, services: Sequence[Service], host: HostState) -> Iterator[tuple[Container, Mount, str]]:
     """Yield each container that has a relative source, with the mount and the host's path."""
     for service in services:
         for container in host.present(service.name):
@@ -242,7 +246,7 @@ def _paths_in_use(project: str, services: Sequence[Service], host: HostState) ->
                     continue
                 is_shipped = present.source.startswith(f"{project_folder(project)}/{Storage.SHIPPED}/")
                 if present.storage is Storage.PATH and not is_shipped and present.source not in host.untouched:
-                    yield container.name, mount, present.source
+                    yield container, mount, present.source
 
 
 def _new_path(project: str, mount: Mount, known: Mapping[str, str], host: HostState) -> str:

@@ -25,6 +25,7 @@ from rosterd_ctl.project.model import APP, Document, External, Kind, Project, Se
 from rosterd_ctl.remote.running import CONFIG_HASH, Container, HostState
 from rosterd_ctl.state.endpoints import Neighbours
 from rosterd_ctl.state.history import History
+from rosterd_ctl.state.rivals import Rivals
 
 
 class Action(Enum):
@@ -255,7 +256,8 @@ class Planner:
                 services[service.name] = service.without_details()
         waiting = [service.name for service in outdated if not self._is_adopted_database(service)]
         requested = replace(self._project, services=services)
-        staying = {*waiting, *self._running_outside_file(removed)} - set(self._returned_migrations)
+        outside = set(self._running_outside_file(removed)) - self._displaced(waiting)
+        staying = {*waiting, *outside} - set(self._returned_migrations)
         return requested.with_services_of(self._released, staying)
 
     @cached_property
@@ -271,6 +273,17 @@ class Planner:
         """Return the released services that the request lacks, and whose containers stay, as with another profile."""
         absent = self._released.services.keys() - self._services.keys() - set(removed)
         return [name for name in absent if any(host.of(name) for host in self._hosts)]
+
+    def _displaced(self, waiting: Collection[str]) -> set[str]:
+        """Return the rivals of the data services that join the project. No release may have both of a pair."""
+        rivals = {host.name: Rivals(host.containers, self._history) for host in self._hosts}
+        displaced: set[str] = set()
+        not_joining = {*self._released.services, *waiting}
+        for service in self._project.services_of_kind(Kind.DATA):
+            for host in self._placed[service.name] if service.name not in not_joining else ():
+                found = rivals[host.name].of(service.name, self._definitions.mounts(service, host), self._services)
+                displaced.update(rival.container.service for rival in found)
+        return displaced
 
     # --- what differs ----------------------------------------------------------------------------------------------
 

@@ -31,6 +31,7 @@ from rosterd_ctl.remote.running import (
     SERVICE,
     Container,
     parse_container,
+    parse_neighbour,
 )
 from rosterd_node.agent_settings import keys_of
 from rosterd_node.hosts import config
@@ -63,6 +64,11 @@ class Host:
         if service:
             labels.append(f"{SERVICE}={service}")
         return self._labelled(labels)
+
+    def listed_containers(self, project: str) -> list[Container]:
+        """Like `containers`, in one call, and so with only what `parse_neighbour` knows of each."""
+        labels = [f"{PROJECT}={project}", f"{ONE_OFF}=False"]
+        return [parse_neighbour(listed) for listed in self.engine.api.containers(all=True, filters={"label": labels})]
 
     def all_containers(self, project: str) -> list[Container]:
         """Return the project's containers, with those of `run`.

@@ -2,22 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import docker_on, rosterctl
 from rosterd_ctl.project.model import Kind
+from rosterd_ctl.remote.removals import Removal
 from rosterd_ctl.remote.running import Container, HostState
 from rosterd_ctl.state.history import History
+from rosterd_ctl.state.rivals import Rivals
 
 
 def drift(hosts: Sequence[HostState], history: History, skipped: Collection[str] = ()) -> Iterator[str]:
     """Yield each difference, with its remedy. The services in `skipped` are left out."""
     if is_down(hosts, history):
         return
+    rivals = {host.name: Rivals(host.containers, history) for host in hosts}
     for host in hosts:
-        yield from _misplaced_data(host)
-    differences = list(_differences(hosts, history, skipped))
+        yield from _second_writers(host, history, rivals[host.name])
+    yield from misplaced_data(hosts)
+    differences = list(_differences(hosts, history, skipped, rivals))
     if differences and _was_taken_down(hosts, history):
         yield describe_partly_down()  # the remedy of each difference would start the project
     else:
@@ -46,15 +50,21 @@ def _was_taken_down(hosts: Sequence[HostState], history: History) -> bool:
     return any(host.down_after is not None and host.down_after >= last for host in hosts)
 
 
-def _differences(hosts: Sequence[HostState], history: History, skipped: Collection[str]) -> Iterator[str]:
+def _differences(
+    hosts: Sequence[HostState], history: History, skipped: Collection[str], rivals: Mapping[str, Rivals]
+) -> Iterator[str]:
     if release := history.unfinished:
         remedy = f"if its run has died, run {rosterctl('deploy')}"
         yield f"release {release.number} by {release.person} is unfinished: {remedy}"
     elif history.current:
         for name, service in history.current.services.items():
-            if service.kind is not Kind.MIGRATION and name not in skipped:
+            if service.kind is Kind.MIGRATION or name in skipped:
+                continue
+            if displaced := _describe_displaced(name, hosts, rivals):
+                yield displaced
+            else:
                 yield from _missing_containers(name, hosts, history)
-                yield from _running_problems(name, hosts, history)
+            yield from _running_problems(name, hosts, history)
 
 
 def describe_partly_down() -> str:
@@ -92,15 +102,48 @@ def describe_restored(service: str, hosts: Sequence[HostState], history: History
     return ""
 
 
-def _misplaced_data(host: HostState) -> Iterator[str]:
-    """Yield the containers that use other data than the ledger has for their service."""
-    for container in host.containers:
-        for target, recorded in host.misplaced(container).items():
-            yield (
-                f"{container.name} on {host.name} uses {container.mounts[target].source}, but its data is in "
-                f"{recorded}: run {docker_on(host.url, 'rm', '--force', container.name)}, "
-                f"and then {rosterctl('deploy')}"
+def misplaced_data(hosts: Sequence[HostState]) -> dict[str, list[Removal]]:
+    """Return a difference for each container that uses other data than the ledger has, with what it advises."""
+    differences = {}
+    for host in hosts:
+        for container in host.containers:
+            for target, recorded in host.misplaced(container).items():
+                removal = Removal(host, container)
+                difference = (
+                    f"{container.name} on {host.name} uses {container.mounts[target].source}, but its data is in "
+                    f"{recorded}: run {removal.forced_command}, and then {rosterctl('deploy')}"
+                )
+                differences[difference] = [removal]
+    return differences
+
+
+def _second_writers(host: HostState, history: History, rivals: Rivals) -> Iterator[str]:
+    """Yield each pair of rivals that something else has started. The advice keeps the one of the current release."""
+    named = set()
+    running = [container for container in host.containers if container.is_running]
+    current = history.services
+    for container in sorted(running, key=lambda container: container.service not in current):
+        named.add(container.id)
+        for rival in rivals.running_beside(container):
+            if rival.container.id not in named:
+                stop = docker_on(host.url, "stop", rival.container.name)
+                yield (
+                    f"{container.name} and {rival.container.name} on {host.name} both write {rival.source}, "
+                    f"which can destroy its data: stop one of them now, as with {stop}"
+                )
+
+
+def _describe_displaced(service: str, hosts: Sequence[HostState], rivals: Mapping[str, Rivals]) -> str:
+    """Return how to start a stopped data service whose rival runs; empty for any other service."""
+    for host in hosts:
+        stopped = [] if host.running(service) else host.of(service)
+        if others := [rival.container for each in stopped[:1] for rival in rivals[host.name].running_beside(each)]:
+            stop = docker_on(host.url, "stop", *(other.name for other in others))
+            return (
+                f"{service} is not running, and {others[0].service} writes its data: deploy the file that has "
+                f"{others[0].service}, or to return to {service}, run {stop} and then {rosterctl('restart', service)}"
             )
+    return ""
 
 
 def _missing_containers(service: str, hosts: Sequence[HostState], history: History) -> Iterator[str]:

@@ -14,6 +14,7 @@ from functools import partial
 from tests.simulation.releases.data_sequences import DataSequence
 from tests.simulation.releases.late_sequences import KilledCopy, LateSequence
 from tests.simulation.releases.move_sequences import MoveSequence
+from tests.simulation.releases.rename_sequences import RenameSequence
 from tests.simulation.releases.sequences import Sequence, violation
 
 KINDS = (
@@ -21,6 +22,7 @@ KINDS = (
     ("DATA_SEQUENCES", "1-60", DataSequence, "sequences with writes"),
     ("MOVE_SEQUENCES", "1-30", MoveSequence, "sequences with moves"),
     ("LATE_SEQUENCES", "1-40", LateSequence, "sequences with a late volume"),
+    ("RENAME_SEQUENCES", "1-30", RenameSequence, "sequences with a renamed database"),
     ("KILLED_COPIES", f"1-{KilledCopy.SEEDS}", KilledCopy, "killed copies into a late volume"),
 )
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from rosterd_ctl.apply.fencing import fence_rivals, lift_fence
 from rosterd_ctl.apply.operations.base import Operation, Trial
 from rosterd_ctl.apply.operations.handover import Handover
 from rosterd_ctl.planning.plan import Action, Step
+from rosterd_ctl.remote.lock import Lock
+from rosterd_ctl.remote.running import parse_container
 from rosterd_ctl.state.survey import read_host_state
 
 
@@ -31,16 +34,21 @@ class Data(Operation):
     def revert(self) -> None:
         """Return to the old container, but only if the new one has not come up."""
         if not self.is_permanent:
-            self._handover.revert(self.containers.start_old_on)
+            self._handover.revert(self._start_old_on)
 
     def commit(self) -> None:
         self._handover.commit()
 
     def _resume(self) -> None:
         self.containers.adopt()
+        self._fence_rivals()
+        self._lift_fence()
         self.containers.start_new()
 
     def _restart(self) -> None:
+        self.containers.adopt()
+        self._fence_rivals()
+        self._lift_fence()
         self.containers.adopt_for_restart()
         self._record_new()
         self._handover.stop_old()
@@ -50,10 +58,27 @@ class Data(Operation):
     def _replace(self) -> None:
         self.containers.create(self._trial.documents)
         self._record_new()
+        self._fence_rivals()
         self._handover.stop_old()
         self._copy_stored_files()
         self.containers.start_new()
         self._commit_once_up()
+
+    def _fence_rivals(self) -> None:
+        """The plan has refused a rival that runs, but Docker may start a stopped one when it restarts itself."""
+        for host, container in self.containers.inspect_new():
+            fence_rivals(host, self._trial.context.project, self._trial.records.history, container)
+
+    def _lift_fence(self) -> None:
+        for host, container in self.containers.inspect_new():
+            lift_fence(host, container, self.step.service, self._trial.records.history)
+
+    def _start_old_on(self, lock: Lock) -> None:
+        for inspected in filter(None, map(lock.host.engine.container, self.containers.swaps[lock].old)):
+            fence_rivals(
+                lock.host, self._trial.context.project, self._trial.records.history, parse_container(inspected)
+            )
+        self.containers.start_old_on(lock)
 
     def _commit_once_up(self) -> None:
         if self.containers.has_old:

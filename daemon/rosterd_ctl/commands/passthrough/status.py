@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import chain
@@ -17,6 +17,7 @@ from rosterd_ctl.commands.passthrough import calls, verdict
 from rosterd_ctl.commands.passthrough.verdict import Findings
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.commands.shared_names import shared_name_warnings
+from rosterd_ctl.commands.stored_files import describe_losses
 from rosterd_ctl.console import print_message, printable
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.hints import rosterctl, rosterctl_on
@@ -24,7 +25,7 @@ from rosterd_ctl.jobs import in_background, in_parallel
 from rosterd_ctl.remote.engine import FAILURES, describe_error
 from rosterd_ctl.remote.hosts import BALANCER, Host
 from rosterd_ctl.remote.running import HostState, lock_name
-from rosterd_ctl.state.drift import describe_partly_down, describe_retired, drift, is_down
+from rosterd_ctl.state.drift import describe_partly_down, describe_retired, drift, is_down, misplaced_data
 from rosterd_ctl.state.survey import retired_on
 
 
@@ -183,12 +184,20 @@ def _with_project(found: Findings, session: Session) -> Findings:
     found = replace(found, unreachable=_unreachable(session))
     if _is_locked(session.project, seen.states):
         return replace(found, is_being_released=True)
-    problems = [*drift(seen.states, seen.history), *shared_name_warnings(session)]
+    problems = [*_differences(session), *shared_name_warnings(session)]
     if describe_partly_down() not in problems:  # otherwise `down` removes the retired containers
         hosts = [*session.hosts, *session.found.find_returned()]
         for host, container in retired_on(hosts, session.project, seen.ledger):
             problems.append(describe_retired(container, host.name))
     return replace(found, problems=problems, is_down_where_seen=is_down(seen.states, seen.history))
+
+
+def _differences(session: Session) -> Iterator[str]:
+    """Yield the drift, with what each removal that it advises would delete."""
+    seen = session.seen
+    removals = misplaced_data(seen.states)
+    for difference in drift(seen.states, seen.history):
+        yield ". ".join([difference, *describe_losses(session, removals.get(difference, ()))])
 
 
 def _unreachable(session: Session) -> list[str]:
