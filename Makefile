@@ -107,7 +107,7 @@ soak: ## Break things at random under load (MINUTES=n, SOAK_SEED=n, FAULTS=..., 
 	@compose/setup bench
 	$(call attended,.venv/bin/python -m tools.soak)
 
-simulate: ## Hold clusters and releases to laws, in virtual time (SEEDS=1-1000, SEQUENCES=1-100, DATA_SEQUENCES=1-60, MOVE_SEQUENCES=1-30, LATE_SEQUENCES=1-40, HISTORIES=1-40, MAX_S=n, MEMBERS, BALANCERS, INCIDENTS)
+simulate: ## Hold clusters and releases to laws, in virtual time (SEEDS=1-1000, SEQUENCES=1-100, DATA_SEQUENCES=1-60, MOVE_SEQUENCES=1-30, LATE_SEQUENCES=1-40, RENAME_SEQUENCES=1-30, HISTORIES=1-40, MAX_S=n, MEMBERS, BALANCERS, INCIDENTS)
 	@compose/setup test
 	@.venv/bin/python -m tests.simulation
 	@.venv/bin/python -m tests.simulation.releases
