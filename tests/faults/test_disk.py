@@ -137,7 +137,9 @@ def test_machine_that_is_taken_out_on_a_full_disk_stays_out_after_a_reboot(tmp_p
         balancer.wait_served(stays, web1)
         filler = fill(disk)
         assert balancer.daemon.command("maint", "--local", "web1").returncode == 0
-        balancer.remove(web1)
+        balancer.leave(web1)
+        balancer.daemon.wait_event("member.left", member="web1")
+        web1.close()
         balancer.daemon.wait_event("manual_states.backup_failed")
         filler.unlink()
         balancer.until((disk / "manual-states.json").exists, "the stored state")
@@ -148,7 +150,8 @@ def test_machine_that_is_taken_out_on_a_full_disk_stays_out_after_a_reboot(tmp_p
         balancer.daemon.start()
         balancer.start_haproxy()
         balancer.add_web(web1.address, "web1")
-        balancer.until(lambda: "web1" in balancer.running_names(), "the machine's return")
+        balancer.until(lambda: balancer.daemon.member("web1").get("status") == "alive", "the machine's return")
+        balancer.until(lambda: "web1" in balancer.running_names(), "its server")
         balancer.wait_converged()
         assert balancer.running_server("web1").state is AdminState.MAINT
         assert balancer.answering() == {stays.address}
