@@ -341,11 +341,21 @@ def _wait_until_accepted(node: Node, options: argparse.Namespace, consequence: s
     last: dict[str, Verdict] = {}
 
     def is_accepted() -> bool:
-        last.update(machine.local_agent().verdicts())
         return any(verdict.accepts for verdict in last.values())
 
-    if wait(is_accepted, options.timeout):
+    def are_all_prepared() -> bool:
+        return bool(last) and all(verdict.is_prepared for verdict in last.values())
+
+    def is_decided() -> bool:
+        last.update(machine.local_agent().verdicts())
+        return is_accepted() or are_all_prepared()
+
+    wait(is_decided, options.timeout)
+    if is_accepted():
         return True
+    if are_all_prepared():
+        say(f"the balancers still run their old HAProxy: {node.name} can be served after `rosterd init --swap` there")
+        return False
     known = {name: verdict for name, verdict in last.items() if not (verdict.unknown or verdict.is_older)}
     if not known:
         say("\n".join([f"whether {node.name} is served is not known", *not_back(last, (), math.inf)]))

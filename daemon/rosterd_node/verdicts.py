@@ -39,6 +39,7 @@ class Verdict:
     """What one balancer says. A text is the reason why something does not hold, and empty if it does.
 
     A balancer that `is_older` tells only `serves` and `sessions`; `not_idle` and `not_back` follow from these.
+    One that `is_prepared` cannot tell anything until `rosterd init --swap` has replaced its old HAProxy.
     """
 
     unknown: str = ""
@@ -53,6 +54,7 @@ class Verdict:
     is_older: bool = False
     check_status: int = 0
     uncounted: bool = False
+    is_prepared: bool = False
 
     @property
     def accepts(self) -> bool:
@@ -89,7 +91,7 @@ def verdict_in(response: str | bytes) -> Verdict:
         fields = None
     match fields:
         case {"error": str(reason)}:
-            return Verdict(printable(reason) or "it reports an error")
+            return Verdict(printable(reason) or "it reports an error", is_prepared=fields.get("prepared") is True)
         case {
             "serves": bool(serves),
             "sessions": int(sessions),

@@ -18,6 +18,11 @@ def test_answer_of_the_daemon_is_read_whole() -> None:
     assert QUERY == server_use_query.QUERY
 
 
+def test_only_a_balancer_before_its_swap_is_prepared() -> None:
+    assert verdict_in(server_use_query.before_swap()).is_prepared
+    assert not verdict_in(server_use_query.refusal_of("it is starting")).is_prepared
+
+
 @pytest.mark.parametrize("response", ["", "[]", "{}", '{"error": ""}', '{"error": "\\u001b[2J"}'])
 def test_balancer_without_a_verdict_blocks_until_it_is_skipped(response: str) -> None:
     verdicts = {"lb1": GOOD, "lb2": verdict_in(response)}
