@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
-from ipaddress import ip_interface
+from ipaddress import ip_address, ip_interface
 from itertools import pairwise
 from pathlib import Path
 
@@ -32,6 +32,7 @@ from testbed.balancer import HAPROXY_HOME, Balancer, throughout, until
 from testbed.haproxy_process import ISLAND_PORT
 from testbed.island import SHARED, Island, SharedNetwork
 from testbed.load import load_in_a_thread
+from tests.scenarios.test_findings import PLAIN
 
 CHECK = "keepalived-check"
 IPV6 = "fd00:213::c8/64"
@@ -79,14 +80,14 @@ class Router:
         command = ["ip", "-n", self.island.name, "-oneline", "address", "show", SHARED]
         return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
-    def write(self, shared: SharedAddress, settings_file: Path, check: str) -> None:
+    def write(self, shared: SharedAddress, settings_file: Path, check: str, own_file: str = "") -> None:
         """Write the configuration of `rosterd init --vip`, with another program for its checks."""
         for name in (CONFIGURATION, HANDOVER):
             (self.root / name).parent.mkdir(parents=True)
         packaged = (HAPROXY_HOME / "standalone" / "keepalived.conf").read_text(encoding="utf-8")
         settings = load_settings(settings_file)
-        listeners = Listeners.of(settings.proxy.config_file.read_text(encoding="utf-8"), settings)
-        text = configuration(shared, settings, listeners, packaged, "")
+        listeners = Listeners.of(own_file or f"listen www\nbind {settings.proxy.http_bind}", settings)
+        text = configuration(shared, settings, listeners, packaged, "", addresses={ip_address(self.island.address)})
         text = text.replace(f"/usr/share/rosterd/{CHECK}", check).replace(f"/{HANDOVER}", str(self.root / HANDOVER))
         (self.root / CONFIGURATION).write_text(text, encoding="utf-8")
 
@@ -388,6 +389,25 @@ def test_check_that_waits_out_its_own_time_limit_does_not_cost_the_address(tmp_p
         stack.callback(router.close)
         router.start()
         until(lambda: router.has(address), "the address", details=lambda: router.log)
+
+
+def test_address_follows_a_listener_of_the_operators_file(tmp_path: Path) -> None:
+    """HAProxy listens only at the machine's own address, and not on port 80."""
+    require_programs()
+    with ExitStack() as stack:
+        network, island = stack.enter_context(SharedNetwork()), stack.enter_context(Island())
+        network.connect(island)
+        balancer = stack.enter_context(Balancer(tmp_path, {"proxy": {"http_bind": ":80"}}, island=island))
+        balancer.edit_template(PLAIN.replace("{{ proxy.http_bind }}", f"{island.address}:{ISLAND_PORT}"))
+        balancer.start()
+        router, address = Router(island=island, root=tmp_path / "root"), network.new_address()
+        shared, rendered = SharedAddress(ip_interface(f"{address}/24"), SHARED), balancer.haproxy.config.read_text()
+        router.write(shared, balancer.daemon.settings_file, str(open_check(stack)), rendered)
+        stack.callback(router.close)
+        router.start()
+        until(lambda: router.has(address), "the address", details=lambda: router.log)
+        balancer.kill_haproxy()
+        until(lambda: not router.has(address), "the address to go", details=lambda: router.log)
 
 
 def hand_over(router: Router, settings_file: Path) -> subprocess.CompletedProcess[str]:
