@@ -95,7 +95,7 @@ def test_template_variables_are_complete() -> None:
     assert set(of_service) == {"KEY", *ServiceView.__annotations__} - {"name"}
     assert set(spans(of_service["check"])) == set(CheckSettings.model_fields)
     of_server = {name for row in page.rows("server") for name in spans(row["server"])}
-    assert of_server == {field.name for field in dataclasses.fields(Server)} | {"endpoint", "line", "node"}
+    assert of_server == {field.name for field in dataclasses.fields(Server)} | {"endpoint", "line", "node", "machine"}
 
 
 def test_troubleshooting_names_each_kind_of_problem() -> None:
