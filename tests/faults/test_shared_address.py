@@ -32,7 +32,7 @@ from testbed.balancer import HAPROXY_HOME, Balancer, throughout, until
 from testbed.haproxy_process import ISLAND_PORT
 from testbed.island import SHARED, Island, SharedNetwork
 from testbed.load import load_in_a_thread
-from tests.scenarios.test_findings import PLAIN
+from tests.support.own_file import PLAIN
 
 CHECK = "keepalived-check"
 IPV6 = "fd00:213::c8/64"

@@ -3,7 +3,6 @@
 One run has many kinds, since each run starts several processes. `integration/test_review.py` tries single rules.
 """
 
-import json
 import socket
 import subprocess
 import sys
@@ -16,10 +15,8 @@ from testbed.balancer import Balancer
 from testbed.haproxy_process import version_under_test
 from tests.support.certificate import Certificate
 from tests.support.mounting import with_mounts
-from tests.support.own_file import HEAD, backend
+from tests.support.own_file import HEAD, PLAIN, backend, findings_in
 from tests.support.rendering import extending
-
-PLAIN = HEAD + backend("nodes")
 
 OF_SERVERS = {
     *("repeated-write", "second-writer", "unequal-weights", "different-options", "different-port", "fixed-use-server"),
@@ -56,15 +53,6 @@ def balancer(tmp_path):
         del made.settings["proxy"]["stats_bind"]  # no file here has that listener, which would be a note
         made.write_settings()
         yield made
-
-
-def findings_in(done):
-    """Return the findings of a run with --json by their ids. Each has to be complete."""
-    answer = json.loads(done.stdout)
-    assert answer["passed"] == (done.returncode == 0)
-    for finding in answer["findings"]:
-        assert all(finding[field] for field in ("id", "level", "place", "fact", "remedy")), finding
-    return {finding["id"]: finding for finding in answer["findings"]}
 
 
 def ids_of(balancer):

@@ -2,8 +2,8 @@
 
 from testbed.balancer import PROGRAM, STATS_PORT, Balancer
 from testbed.web_server import WebServer
-from tests.scenarios.test_findings import PLAIN, findings_in
 from tests.support.mounting import with_mounts
+from tests.support.own_file import PLAIN, findings_in
 
 
 def listening_at(*binds):

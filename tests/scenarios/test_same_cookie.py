@@ -1,7 +1,7 @@
 """A clone joins with the tag `node` of its original."""
 
 from testbed.balancer import Balancer
-from tests.scenarios.test_findings import HEAD, backend
+from tests.support.own_file import HEAD, backend
 
 
 def test_clone_is_a_warning_until_it_leaves(tmp_path):

@@ -4,7 +4,7 @@ import pytest
 
 from testbed.balancer import Balancer
 from testbed.shipped import OUTLINE
-from tests.scenarios.test_findings import PLAIN, backend, findings_in
+from tests.support.own_file import PLAIN, backend, findings_in
 
 
 @pytest.fixture

@@ -1,5 +1,7 @@
 """The parts of a small haproxy.cfg of an operator's, as a template."""
 
+import json
+
 HEAD = """\
 defaults
     mode http
@@ -15,3 +17,15 @@ frontend www
 def backend(name, *lines, options=""):
     loop = f"{{% for server in services.{name}.servers %}}\n{{{{ server.line }}}} {options}\n{{% endfor %}}\n"
     return "\n".join((f"backend {name}", *lines, loop))
+
+
+PLAIN = HEAD + backend("nodes")
+
+
+def findings_in(done):
+    """Return the findings of a run with --json by their ids. Each has to be complete."""
+    answer = json.loads(done.stdout)
+    assert answer["passed"] == (done.returncode == 0)
+    for finding in answer["findings"]:
+        assert all(finding[field] for field in ("id", "level", "place", "fact", "remedy")), finding
+    return {finding["id"]: finding for finding in answer["findings"]}
