@@ -45,6 +45,7 @@ from rosterd.config.good_overrides import GOOD_OVERRIDES
 from rosterd.config.last_good import GOOD_TEMPLATE
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
+from rosterd.config.review.kinds import Kind
 from rosterd.config.revision import ConfigRevision
 from rosterd.errors import SetupRefused
 from rosterd.paths import SETTINGS_FILE
@@ -182,7 +183,8 @@ def _serve(setup: BalancerSetup, text: str, swap: Swap | None, keepalived: str |
 
 
 def _checked(loaded: Settings, file: Path) -> tuple[file_check.Checked, Report]:
-    report = Report(Options(is_for_init=True))
+    # The agent that runs now may be Debian's. Its replacement has a gossip key.
+    report = Report(Options(is_for_init=True, accepted=(Kind.OPEN_GOSSIP.id,)))
     with closing(RenderChild()) as child:
         checked = file_check.collect(loaded, file, Renderer(child), report)
     report.end(loaded.proxy.template_file)
