@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from rosterd.cli.commands import app
 from testbed.balancer import ADMIN_PORT, Balancer, WebNode
 from testbed.web_server import WebServer
-from tests.scenarios.test_manual_states import LOOP, Adopted
+from tests.support.adopted import LOOP, Adopted
 
 
 class Module:

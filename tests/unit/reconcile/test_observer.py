@@ -39,6 +39,6 @@ async def test_new_worker_gets_the_manual_states_of_desired_servers_alone(tmp_pa
         await loop.turns(1)
         assert len(loop.reconciler.haproxy.manual.all) == 2
         loop.haproxy.restart()
-        loop.members(record("web-1"), record("web-2", "10.0.0.2", "left"))
+        loop.members(record("web-1"), record("web-2", "10.0.0.2", role="other"))
         await loop.turns(3)
         assert loop.reconciler.haproxy.manual.all == {("nodes", "web-1"): AdminState.DRAIN}
