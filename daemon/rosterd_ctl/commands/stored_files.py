@@ -83,7 +83,7 @@ def naming_losses(session: Session) -> Iterator[None]:
     try:
         yield
     except RefusedUntilRemoval as refusal:
-        raise Refused("\n".join([str(refusal), *describe_losses(session, refusal.removals)])) from None
+        raise Refused(". ".join([str(refusal), *describe_losses(session, refusal.removals)])) from None
 
 
 def _removed_by_release(session: Session, proposal: Proposal, saved: Mapping[str, Sequence[str]]) -> Iterator[Ending]:
