@@ -20,7 +20,7 @@ from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import in_parallel
-from rosterd_ctl.remote.engine import FAILURES, describe_error
+from rosterd_ctl.remote.engine import FAILURES, describe_error, is_lost_connection
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container
@@ -99,6 +99,8 @@ class SiteSwitch(threading.Thread):
         self._start_error = ""
         self._wrong_listener = ""
         self._balancer_error = ""
+        self.is_cut_off = False
+        """A host or the balancer was lost before any verdict, so nothing is known against the new version."""
         self._decision = Decision.PENDING
         self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._has_news = threading.Event()
@@ -150,6 +152,7 @@ class SiteSwitch(threading.Thread):
                     self._exchange(number)
             except CtlError as error:
                 self._balancer_error = str(error)
+                self._note_lost_connection()
                 self._print(str(error))
 
     def _exchange(self, number: int) -> None:
@@ -170,9 +173,15 @@ class SiteSwitch(threading.Thread):
                 except FAILURES as error:
                     self._print(describe_error(error))
                     self._has_command_failed = True
+                    if is_lost_connection(error):
+                        self._note_lost_connection()
                     if command.verb in (Verb.START, Verb.ADMIT):  # the balancer learns only that it has failed
                         self._start_error = describe_error(error)
         self.exit_code = answer.exit_code
+
+    def _note_lost_connection(self) -> None:
+        if not self.aftermath.new_failure:
+            self.is_cut_off = True
 
     def _leave_unjudged(self) -> None:
         balancer, upgrade = self._apply_context.balancer.name, rosterctl("setup")
@@ -241,6 +250,7 @@ class SiteSwitch(threading.Thread):
         for host_number, containers in enumerate(listings):
             if containers is None:
                 lost_hosts.add(host_number)
+                self._note_lost_connection()
                 continue
             listed += containers
             relevant = filter(self._is_reported, containers)

@@ -210,7 +210,7 @@ class Watches:
         for watch in self._judging:
             if watch.is_lost:
                 version = f" with the new version of {watch.worker_names}" if watch.has_measured else ""
-                raise SiteFailed(f"{watch.name} has failed{version}", watch.switch.failure or "see its lines above")
+                raise SiteFailed.of(watch.switch, version)
 
     # --- the end ---------------------------------------------------------------------------------------------------
 

@@ -358,6 +358,10 @@ def describe_error(error: BaseException) -> str:
     return f"the connection to {where} is lost ({error})"
 
 
+def is_lost_connection(error: BaseException) -> bool:
+    return isinstance(error, _CONNECTION_ERRORS) and not isinstance(error, DockerException)
+
+
 def _local_fault(error: BaseException) -> LocalFault | None:
     """Return the fault of this machine that an error stands for, or None if it is a host's."""
     if isinstance(error, LocalFault):

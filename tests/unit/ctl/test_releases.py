@@ -38,6 +38,20 @@ def release(world):
     ends(world.deploy(), 0)
 
 
+@pytest.mark.parametrize("host", ["web1", "web2"])
+def test_lost_connection_is_no_failure_of_the_site(world, host):
+    world.build()
+    command = ends(world.deploy(accidents=[Accident(SWITCHED, world.machines[host].cut_off)]), 1)
+    assert host in ending(command).why
+    assert "web has failed" not in command.output
+
+
+def test_site_that_has_failed_is_named_although_a_host_is_lost_in_its_undo(world):
+    world.build(web=Behaviour.FAILS_REQUESTS)
+    command = ends(world.deploy(accidents=[Accident("the last log lines", world.web2.cut_off)]), 1)
+    assert "web has failed" in ending(command).why
+
+
 def test_what_happens_during_a_long_build_is_in_the_plan(world):
     def lose_the_worker():
         of_worker = {"label": ["com.docker.compose.service=worker"]}

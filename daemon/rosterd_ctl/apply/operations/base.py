@@ -10,6 +10,7 @@ from typing import Final
 
 from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.apply.operations.containers import ServiceContainers
+from rosterd_ctl.apply.switch import SiteSwitch
 from rosterd_ctl.apply.verify import STEADY_S
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
@@ -33,6 +34,13 @@ class SiteFailed(CtlError):
         super().__init__(message)
         self.reason = reason
         """The details, which the switch has already printed."""
+
+    @classmethod
+    def of(cls, switch: SiteSwitch, circumstance: str = "") -> SiteFailed:
+        """Return the error for a switch that has ended. A lost connection is no fault of the site."""
+        if switch.is_cut_off:
+            return cls(f"the check of {switch.name} was cut short", switch.failure or "see its lines above")
+        return cls(f"{switch.name} has failed{circumstance}", switch.failure or "see its lines above")
 
 
 @dataclass(frozen=True, slots=True)

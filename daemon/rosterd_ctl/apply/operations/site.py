@@ -73,7 +73,7 @@ class Site(Operation):
 
     def earlier_data(self) -> list[EarlierData]:
         """Return the snapshots on which a rollback may succeed, if it has failed at this site."""
-        has_failed = self.has_lost_app or bool(self.switch and self.switch.failure)
+        has_failed = self.has_lost_app or bool(self.switch and self.switch.failure and not self.switch.is_cut_off)
         return self._snapshot.earlier_data() if self._snapshot and has_failed else []
 
     # --- the operation ---------------------------------------------------------------------------------------------
@@ -128,7 +128,7 @@ class Site(Operation):
     def check(self) -> None:
         """Raise SiteFailed if the switch has given up, or if an app has died behind the new site."""
         if self.switch and not self.switch.is_alive():
-            raise SiteFailed(f"{self.name} has failed", self.switch.failure or "see its lines above")
+            raise SiteFailed.of(self.switch)
         if self.containers.started_at is None or self.is_going_back:
             return
         try:
