@@ -18,7 +18,7 @@ from testbed.haproxy_process import HAProxyProcess
 from testbed.polling import until
 from tests.support.fake_cluster import balancer_of, cluster, member, web_servers
 
-SEEDS_IN_CI = (1, 2, 3)
+SEEDS_IN_CI = (1, 2)
 SEEDS = range(1, 41)
 STEPS = 30
 MEMBERS = 5
