@@ -38,6 +38,7 @@ nav:
       - Coming from HAProxy: docs/setups/from-haproxy.md
       - Running your balancer: docs/setups/running.md
       - Debian packages: docs/setups/debian.md
+      - Ansible and autoscalers: docs/setups/ansible.md
       - Manual installation: docs/setups/by-hand.md
       - Container images: docs/setups/images.md
       - Rolling restarts: docs/setups/rolling.md

@@ -155,8 +155,7 @@ class Reader:
     """Takes the page's blocks in their order, and counts the failed requests of each section."""
 
     def __init__(self, responses):
-        # The playbook needs booted machines, so tests/machines runs it.
-        self.unread = [block for block in Page(HOME / RUNNING).blocks if block.anchor != "in-a-playbook"]
+        self.unread = list(Page(HOME / RUNNING).blocks)
         self.failures = {}
         self._responses = responses
 

@@ -48,6 +48,7 @@ def test_every_example_is_tested_and_listed() -> None:
     """Each folder has settings and a README, a test here, and a row in the list of examples."""
     folders = {path.name for path in EXAMPLES.iterdir() if path.is_dir()}
     folders -= {"compose", "own-config", "own-image"}  # they need a container engine: tests/e2e has them
+    folders -= {"ansible"}  # tests/machines has it
     assert all((EXAMPLES / folder / name).exists() for folder in folders for name in ("rosterd.toml", "README.md"))
     tests = {name.removeprefix(TEST) for name in globals() if name.startswith(TEST)}
     assert folders == PORTED | {name.replace("_", "-") for name in tests}

@@ -1,45 +1,33 @@
-"""A machine with `--exact-name`, under load: the manual's playbook, a power cut, a clone and a new address."""
+"""A machine with `--exact-name`, under load: a manual state, a power cut, a clone and a new address."""
 
 from __future__ import annotations
 
 import time
 
 import pytest
-import yaml
 
-from testbed.markdown import Page
 from tests.machines.cluster import answered, answers, servers_at, stopwatch, tell_haproxy, traffic, until
 from tests.machines.conftest import Served
 from tests.machines.machine import Machine
-from tools.fresh.machine import TREE
-
-
-def playbook() -> tuple[str, str]:
-    """Return the commands for web1 before and after the playbook's reboot."""
-    (block,) = (each for each in Page(TREE / "docs/setups/running.md").blocks if each.anchor == "in-a-playbook")
-    (play,) = yaml.safe_load(block.text.replace("{{ inventory_hostname }}", "web1"))
-    before, reboot, after = play["tasks"]
-    assert "reboot" in reboot
-    return before["command"], after["command"]
 
 
 def stay_out_until_put_back(served: Served) -> float:
-    """Wait for web1's server, put it back as the playbook does, and return when that began."""
+    """Wait for web1's server, put it back, and return when that began."""
     until(lambda: servers_at(served.balancer, served.webs[0]) == {"web1"}, "server of web1")
     assert served.webs[0].run("rosterd-node status").code == 1
     began_at = time.monotonic()
-    served.balancer.succeed(playbook()[1])
+    served.balancer.succeed("rosterd ready --local --wait 300 web1")
     assert answers(served.balancer) == {"web1", "web2"}
     return began_at
 
 
-def test_playbook_keeps_a_machine_out_over_its_reboot(served: Served) -> None:
+def test_local_drain_keeps_a_machine_out_over_its_reboot(served: Served) -> None:
     balancer, web = served.balancer, served.webs[0]
-    with traffic(served.cluster, balancer) as load, stopwatch("playbook"):
-        balancer.succeed(playbook()[0])
+    with traffic(served.cluster, balancer) as load, stopwatch("reboot with a drain"):
+        balancer.succeed("rosterd drain --local --wait 60 web1")
         out_at = time.monotonic()
         web.shut_down()
-        until(lambda: not servers_at(balancer, web), "removal of the server")
+        assert servers_at(balancer, web) == {"web1"}
         web.boot()
         back_at = stay_out_until_put_back(served)
     assert answered(load, out_at, back_at) == {"web2"}

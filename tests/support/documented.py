@@ -302,6 +302,12 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rm -r /etc/rosterd /etc/rosterd-node /var/lib/rosterd /var/lib/rosterd-node",
         "PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx uninstall rosterd",
     ),
+    "tests/machines/test_ansible.py and test_first_boot.py do the same on booted machines": (
+        "ansible-playbook site.yml",
+        "ansible-playbook rejoin.yml",
+        "ansible-playbook reboot.yml",
+        "rosterd-node token --hours 30d",
+    ),
     "tests/machines/test_own_file.py runs them on a booted balancer": (
         "rosterd render --static >/etc/haproxy/haproxy.cfg.new",
         "haproxy -c -f /etc/haproxy/haproxy.cfg.new &&",
