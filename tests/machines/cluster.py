@@ -63,7 +63,7 @@ REPACK_S = 120.0
 RATE = float(os.environ.get("RATE") or 200)
 """Requests a second of the clients."""
 
-MAX_LOAD_S = 300.0
+MAX_LOAD_S = 1200.0
 
 
 def newer(package: Path, version: str, directory: Path) -> Path:
@@ -138,6 +138,17 @@ class Cluster:
         machine.copy_disk(layer)
         return machine
 
+    def layer_with(self, kind: str, debian_packages: str, before: str = "true") -> Path:
+        """Return a layer with packages of Debian, which is kept with the root. The command `before` prepares them."""
+        layer = self._root.with_name(kind)
+        if not layer.exists():
+            machine = self.machine(kind)
+            machine.succeed(before)
+            machine.apt(f"install --no-install-recommends {debian_packages}")
+            machine.copy_disk(layer)
+            machine.cut_power()
+        return layer
+
     def install(self, machine: Machine, *packages: Path) -> str:
         """Install packages as a user does; return apt's output."""
         for package in packages:
@@ -148,7 +159,7 @@ class Cluster:
     def web_node(self, name: str) -> Machine:
         """Boot a machine with a web server, and the package for nodes."""
         machine = self._installed(name, "node", self.packages[:1])
-        _start_web_server(machine)
+        start_web_server(machine)
         return machine
 
     def install_node(self, machine: Machine) -> None:
@@ -158,11 +169,12 @@ class Cluster:
     def web_server(self, name: str) -> Machine:
         """Boot a machine whose web server answers with its name."""
         machine = self.machine(name)
-        _start_web_server(machine)
+        start_web_server(machine)
         return machine
 
 
-def _start_web_server(machine: Machine) -> None:
+def start_web_server(machine: Machine) -> None:
+    """Start a web server that answers with the machine's name, now and at each boot."""
     (machine.root / "srv/index.html").write_text(machine.name, encoding="utf-8")
     (machine.root / "usr/local/lib/web.py").write_text(WEB, encoding="utf-8")
     (machine.root / "etc/systemd/system/web.service").write_text(WEB_UNIT, encoding="utf-8")

@@ -43,6 +43,9 @@ mount -t cgroup2 cgroup2 sys/fs/cgroup
 mount -t tmpfs -o mode=755 tmpfs run
 mount -t tmpfs -o mode=1777 tmpfs tmp
 mount --rbind /dev dev
+# Programs notice a reboot by this id, which would be the host's.
+cat /proc/sys/kernel/random/uuid >run/boot_id
+mount --bind run/boot_id proc/sys/kernel/random/boot_id
 hostname {name}
 export container=test
 pivot_root . mnt
@@ -139,6 +142,12 @@ class Machine:
     def reboot(self) -> None:
         self.shut_down()
         self.boot()
+
+    def boot_if_ended(self) -> None:
+        """Boot the machine if it has ended by a command of its own, such as `reboot`."""
+        if self._process is not None and self._process.poll() is not None:
+            self._end(self._process)
+            self.boot()
 
     def copy_disk(self, layer: Path) -> None:
         """Save this machine's changes as a layer for other machines."""
