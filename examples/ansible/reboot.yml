@@ -3,7 +3,6 @@
   hosts: web
   serial: 1
   become: true
-  gather_facts: false
   tasks:
     - name: Drain the machine, and wait for its requests
       ansible.builtin.command: rosterd-node drain --wait

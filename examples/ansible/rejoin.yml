@@ -3,7 +3,6 @@
   hosts: web
   serial: 1
   become: true
-  gather_facts: false
   tasks:
     - name: Drain the machine, and leave
       ansible.builtin.command: rosterd-node leave

@@ -37,7 +37,7 @@ class Run:
 
     def hosts_with(self, count: str) -> set[str]:
         """Return the hosts for which a count of the recap, such as `changed`, is not 0."""
-        return set(re.findall(rf"(?m)^(\S+) +: ok=.* {count}=[1-9]", self.output))
+        return set(re.findall(rf"(?m)^(\S+) +:(?= ok=).* {count}=[1-9]", self.output))
 
 
 class Fleet:

@@ -26,7 +26,7 @@
   when: rosterd_balancer_edit is changed
 
 - name: Set up the balancer
-  ansible.builtin.import_tasks: init.yml
+  ansible.builtin.include_tasks: init.yml
   when: not ansible_check_mode
 
 - name: Wait until HAProxy has the edit
