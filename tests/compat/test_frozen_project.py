@@ -27,7 +27,7 @@ from rosterd_ctl.state.history_format import parse_history, text_of
 from rosterd_ctl.state.survey import survey
 from rosterd_node.hosts.config import read_stored
 from tests.compat.frozen_engine import CHECKOUT, FROZEN, Record, content_of, frozen_engine, lost_in
-from tests.compat.releases import EIGHTH, NINTH, PRESENT, SEVENTH, SIXTH, TENTH
+from tests.compat.releases import EIGHTH, NINTH, PRESENT, SEVENTH, SIXTH, TENTH, V0_10, since, sparing
 from tests.support.plans import CheckedPlan
 
 pytestmark = pytest.mark.stored_data
@@ -40,6 +40,7 @@ HISTORY_IMPORTS = {
     EIGHTH: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
     NINTH: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
     TENTH: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
+    V0_10: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
 }
 
 REWRITE_AS_RELEASED = """
@@ -56,10 +57,10 @@ print(text_of(parse_ledger(sys.argv[1].encode(), "the record").with_late_copy("p
 """
 
 
-with_the_wiki = pytest.mark.parametrize("record", [SEVENTH, EIGHTH, NINTH, TENTH], indirect=True)
+with_the_wiki = pytest.mark.parametrize("record", since(SEVENTH), indirect=True)
 
 
-@pytest.fixture(scope="module", params=[SIXTH, SEVENTH, EIGHTH, NINTH, TENTH])
+@pytest.fixture(scope="module", params=since(SIXTH))
 def record(request):
     return FROZEN / request.param
 
@@ -209,7 +210,7 @@ def test_printed_history_keeps_its_fields(tmp_path, record, engines):
         ("leave --on {web1} --on {web2}", 2),
     ],
 )
-@pytest.mark.parametrize("record", [SIXTH, SEVENTH, EIGHTH, NINTH, TENTH], indirect=True)
+@pytest.mark.parametrize("record", sparing(since(SIXTH)), indirect=True)
 def test_exit_codes_stay(tmp_path, installed, record, engines, arguments, exit_code):
     """tests/e2e/test_upgrade.py has the commands that change something."""
     for release in (installed(record.name), PRESENT):

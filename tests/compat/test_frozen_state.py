@@ -15,7 +15,7 @@ from rosterd.serf.missing_search import MissingSearch
 from rosterd.system.state_writer import StateWriters
 from rosterd_node.hosts import config, twins
 from tests.compat.frozen_engine import FROZEN
-from tests.compat.releases import EIGHTH, NINTH, TENTH
+from tests.compat.releases import EIGHTH, NINTH, TENTH, V0_10, since
 
 pytestmark = pytest.mark.stored_data
 
@@ -32,10 +32,14 @@ ADMISSIONS = {
         "web1": twins.Admission(number=1798872938, address="10.213.152.11"),
         "web2": twins.Admission(number=1798872946, address="10.213.152.12"),
     },
+    V0_10: {
+        "web1": twins.Admission(number=1798970908, address="10.213.228.11"),
+        "web2": twins.Admission(number=1798970936, address="10.213.228.12"),
+    },
 }
 
 
-@pytest.fixture(params=[EIGHTH, NINTH, TENTH])
+@pytest.fixture(params=since(EIGHTH))
 def commit(request):
     return request.param
 

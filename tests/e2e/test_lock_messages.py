@@ -20,12 +20,12 @@ from testbed.containers.hosts import attempt, run
 from testbed.containers.lab import needs_lab
 from testbed.polling import until
 from tests.compat.frozen_engine import FROZEN, Record, content_of
-from tests.compat.releases import EIGHTH, NINTH, SEVENTH, TENTH
+from tests.compat.releases import EIGHTH, NINTH, SEVENTH, TENTH, V0_10, since, sparing
 
 pytestmark = [needs_lab, pytest.mark.usefixtures("images"), pytest.mark.stored_data]
 
 IMAGE = "rosterd-registrar"
-STARTS = {SEVENTH: SEVENTH, EIGHTH: SEVENTH, NINTH: NINTH, TENTH: TENTH}
+STARTS = {SEVENTH: SEVENTH, EIGHTH: SEVENTH, NINTH: NINTH, TENTH: TENTH, V0_10: V0_10}
 """The record with each release's command and greeting. That of 0.7.0 has those of `rosterctl snapshots` instead."""
 FOLDER, VOLUME = "/var/lib/rosterctl/projects/wiki", "wiki_data"
 
@@ -95,7 +95,7 @@ class Lock:
         return lines
 
 
-@pytest.fixture(params=[SEVENTH, EIGHTH, NINTH, TENTH])
+@pytest.fixture(params=since(SEVENTH))
 def wiki(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Wiki]:
     project = Wiki(tmp_path, request.param)
     yield project
@@ -214,7 +214,7 @@ os._exit(0)
 """
 
 
-@pytest.mark.parametrize("wiki", [NINTH, TENTH], indirect=True)
+@pytest.mark.parametrize("wiki", sparing(STARTS, also=NINTH), indirect=True)
 def test_wal_in_a_container_gets_into_a_snapshot_and_not_onto_a_restored_file(wiki: Wiki, tmp_path: Path) -> None:
     file, app = tmp_path / "app.db", f"{wiki.name}-app"
     file.touch()
