@@ -32,7 +32,7 @@ from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket, observe
 from testbed.frozen import freeze
 from testbed.haproxy_process import BINARY, HAProxyProcess, running_haproxy
-from testbed.loopback import free_address
+from testbed.loopback import free_address, free_port
 from tests.support.waiting import until
 
 WITHIN_S = 60.0
@@ -304,6 +304,16 @@ async def test_port_in_use_is_found_before_the_reload(
     assert await applier_master(haproxy).processes() == before
     assert file.read() == good
     assert has_no_candidate(haproxy)
+
+
+async def test_port_that_haproxy_has_by_a_variable_is_not_taken_for_another_programs(
+    haproxy: HAProxyProcess, file: ConfigFile, installer: Installer
+) -> None:
+    port = free_port(haproxy.address)
+    for structure, address in ("second", f"${{ADDRESS-{haproxy.address}}}"), ("third", haproxy.address):
+        text = haproxy.text(structure, f"{PAGE} {structure}", "frontend more", f'bind "{address}:{port}"')
+        await installer.reload(text, 99)
+    assert file.read() == text
 
 
 async def test_reload_is_postponed_while_there_are_too_many_old_workers(

@@ -237,7 +237,7 @@ def _service_stages(report: Report, decision: Decision, service: ServiceSettings
         yield _hold(held, is_guarded=bool(decision.guard))
     member = report.table.entries[member_of(name)].subject
     yield from _port(report, service, member)
-    yield _state(service.name, server, member)
+    yield _with_sticky_clients(_state(service.name, server, member), server, report.facts_of(service))
     if (service.name, name) in report.set_aside:
         text = "on standby during a deploy: the other version gets the requests"
         yield _fails("deploy", text, remedy=f"`{advice.STATUS}` has the deploy's phase", service=service.name)
@@ -302,6 +302,14 @@ def _state(service: str, server: Server, member: Member | Quarantined | None) ->
     return _passes("state", f"ready, weight {server.weight}", service=service)
 
 
+def _with_sticky_clients(stage: Stage, server: Server, facts: BackendFacts) -> Stage:
+    """Return the stage of a server that is out, with the line by which some requests still reach it."""
+    keyword = facts.ignores_down if server.state is AdminState.MAINT else facts.persistence
+    if stage.holds or not keyword:
+        return stage
+    return replace(stage, text=f"{stage.text}; only its sticky clients still reach it, by `{keyword}`")
+
+
 def _zone(weights: Weights, service: ServiceSettings, server: Server) -> Iterator[Stage]:
     """Yield the role of the server's zone, if the service prefers one."""
     if (zone := weights.zone) is None:
@@ -356,6 +364,10 @@ def _facts_of(report: Report, name: str) -> BackendFacts:
     return report.facts_of(next(each for each in report.services if each.name == name))
 
 
+def _check_setting(report: Report, service: str) -> str:
+    return "services.check" if _facts_of(report, service).check_follows_settings else ""
+
+
 def _check_target(report: Report, name: str, seen: RunningServer) -> str:
     """Return port, Host header and expected response, so that the operator can repeat an HTTP check."""
     facts = _facts_of(report, name)
@@ -399,13 +411,13 @@ def _check(report: Report, service: str, seen: RunningServer) -> Stage:
         other_check = report.check_details.other_check(service, seen.name)
         remedy = f"if the application never responds to it, {other_check}" if target else ""
         text = "waiting for its first health check"
-        return _fails("check", text, remedy=remedy, setting="services.check", service=service)
+        return _fails("check", text, remedy=remedy, setting=_check_setting(report, service), service=service)
     if not seen.up:
         return _failed_check(report, service, seen)
     if seen.check_off:
         return _passes("check", "turned off in HAProxy", service=service)
     text = f"still up, but the last one failed: {seen.check_failure}" if seen.check_failure else "passing"
-    return _passes("check", text, setting="services.check", service=service)
+    return _passes("check", text, setting=_check_setting(report, service), service=service)
 
 
 def _failed_check(report: Report, service: str, seen: RunningServer) -> Stage:
@@ -416,7 +428,7 @@ def _failed_check(report: Report, service: str, seen: RunningServer) -> Stage:
     remedy = _remedy_for_check(report, service, seen)
     if entry and seen.check_failure.is_unreachable and was_never_reached(report, entry):
         remedy = doubt_about(entry) + remedy
-    return _fails("check", text, remedy=remedy, setting="services.check", service=service)
+    return _fails("check", text, remedy=remedy, setting=_check_setting(report, service), service=service)
 
 
 def with_setting(report: Report, assignment: str) -> Report:

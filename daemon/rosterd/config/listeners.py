@@ -1,7 +1,8 @@
 """Where HAProxy accepts TCP connections, by the rendered file. Pure.
 
 A `bind` line is unknown under `.if`, with a variable or a host name in its address, or in another network. While any
-line is unknown, the binds of the settings count too, after those of the file.
+line is unknown, the binds of the settings count too, after those of the file. A line that has a variable only before
+its port still tells where a service's clients connect.
 """
 
 from __future__ import annotations
@@ -14,7 +15,13 @@ from rosterd.model import Endpoint
 from rosterd.proxy.config_text.inheritance import with_inherited
 from rosterd.proxy.config_text.lines import ConfigLine, SectionText
 from rosterd.proxy.config_text.proxies import Proxy
-from rosterd.proxy.config_text.start_requirements import ELSEWHERE, read_needs, socket_path, without_prefix
+from rosterd.proxy.config_text.start_requirements import (
+    ELSEWHERE,
+    at_any_address,
+    read_needs,
+    socket_path,
+    without_prefix,
+)
 from rosterd.settings import ServiceSettings, Settings, bind_endpoints
 
 _ABSTRACT: Final = ("abns@", "abnsz@")
@@ -32,6 +39,8 @@ class Bind:
     """The backends that its section names."""
     computes_backend: bool = False
     """True if a rule such as `use_backend %[var(txn.service)]` may choose any backend."""
+    has_address: bool = True
+    """False if a variable stands for its address. The endpoints then have the wildcard."""
 
     @property
     def port(self) -> int:
@@ -73,14 +82,18 @@ class Listeners:
     assumed: Binds = Binds()
     others: frozenset[Endpoint] = frozenset()
     """Where HAProxy listens outside of its frontends, as for `stats socket` and `peers`."""
+    without_address: Binds = Binds()
+    """The binds of which only the port is known."""
+    has_all_ports: bool = False
 
     @classmethod
     def of(cls, text: str, settings: Settings) -> Listeners:
         found = list(_binds_in(text))
-        known = Binds.of(filter(None, found))
-        assumed = Binds.of(binds_of_settings(settings)) if None in found else Binds()
+        known = Binds.of(each for each in found if each and each.has_address)
+        without_address = Binds.of(each for each in found if each and not each.has_address)
+        assumed = Binds.of(binds_of_settings(settings)) if len(known.all) < len(found) else Binds()
         everywhere = (at for each in read_needs(text).listeners if each.transport == "tcp" for at in each.endpoints)
-        return cls(known, assumed, frozenset(everywhere))
+        return cls(known, assumed, frozenset(everywhere), without_address, has_all_ports=None not in found)
 
     @property
     def is_complete(self) -> bool:
@@ -93,7 +106,8 @@ class Listeners:
 
     def of_service(self, service: ServiceSettings) -> tuple[Bind, ...]:
         """Return the binds whose clients may reach a service."""
-        return self.known.of_service(service) or self.assumed.of_service(service)
+        in_file = (*self.known.of_service(service), *self.without_address.of_service(service))
+        return in_file if in_file or self.has_all_ports else self.assumed.of_service(service)
 
     def lacks(self, endpoint: Endpoint) -> bool:
         """Return whether it is certain that HAProxy refuses a connection to this endpoint of the machine."""
@@ -133,9 +147,9 @@ def _with_lines(inherited: tuple[ConfigLine, ...], section: SectionText, first: 
 
 def _binds_of(proxy: Proxy) -> Iterator[Bind | None]:
     rules = (*proxy.all("use_backend"), *proxy.all("default_backend")[-1:])
-    backends = {name for rule in rules for name in rule.words[1:2]}
+    backends = frozenset(name for rule in rules for name in rule.words[1:2])
     if proxy.head.has_servers:
-        backends.add(proxy.name)
+        backends |= {proxy.name}
     computes_backend = any("%[" in name or "$" in name for name in backends)
     for line in proxy.all("bind"):
         options = line.words[2:]
@@ -143,8 +157,10 @@ def _binds_of(proxy: Proxy) -> Iterator[Bind | None]:
             bare, transport = without_prefix(address)
             if transport == "udp" or socket_path(address) or address.startswith(_ABSTRACT):
                 continue
-            endpoints = tuple(bind_endpoints(bare))
+            has_address = "$" not in bare
+            endpoints = tuple(bind_endpoints(bare)) if has_address else at_any_address(bare)
             if endpoints and not line.is_conditional and ELSEWHERE.isdisjoint(options):
-                yield Bind(address, endpoints, proxy.is_http, "ssl" in options, frozenset(backends), computes_backend)
+                has_tls = "ssl" in options
+                yield Bind(address, endpoints, proxy.is_http, has_tls, backends, computes_backend, has_address)
             else:
                 yield None

@@ -137,7 +137,7 @@ class _Run:
             line = "".join(pieces[begin:])
             del pieces[begin:]
             if line.split(None, 2)[:2] != ["server", server.name] or line.find("\n") != len(line) - 1:
-                self.refuse("the loop over service.servers does not write exactly one `server` line for each")
+                self.refuse("the loop over service.servers writes more or less than one `server` line for each")
             self.lines[service].append(line)
         pieces.append(f"server {PLACEHOLDER} {service} #{self.rendering.key}\n")
         self.is_in_loop = False

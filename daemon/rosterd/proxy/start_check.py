@@ -58,7 +58,7 @@ def try_listeners(needs: Needs, held: Needs | None, shown_as: Path) -> None:
 
 
 def listener_problems(needs: Needs, held: Needs | None) -> Iterator[tuple[Line, str]]:
-    ours = None if held is None else {own for listener in held.listeners for own in _own(listener)}
+    ours = None if held is None else _all_own(held)
     for listener in needs.listeners:
         for endpoint, _ in _own(listener):
             if problem := _problem(listener, endpoint, ours):
@@ -69,6 +69,12 @@ def listener_problems(needs: Needs, held: Needs | None) -> Iterator[tuple[Line, 
 def _refuse(problems: Iterable[tuple[Line, str]], shown_as: Path) -> None:
     if found := sorted(problems):
         raise ConfigRefused("\n".join(f"[{shown_as}:{number}] : {words}: {why}" for (number, words), why in found))
+
+
+def _all_own(held: Needs) -> set[_Own]:
+    """Return where HAProxy listens, or may."""
+    certain = {own for listener in held.listeners for own in _own(listener)}
+    return certain.union((endpoint, "tcp") for endpoint in held.possible)
 
 
 def _own(listener: Listener) -> Iterator[_Own]:

@@ -11,6 +11,7 @@ import pytest
 from rosterd.api.explain import explanation
 from rosterd.errors import SettingsError
 from rosterd.model import AdminState, Running, RunningServer
+from rosterd.model.backend_facts import BackendFacts
 from rosterd.model.member import MissingNode
 from rosterd.model.running import CheckFailure
 from rosterd.policy import PolicyInput, decide
@@ -98,6 +99,20 @@ def test_remedy_is_that_of_the_rule_that_applied():
         "address": ("address", "policy.networks"),
         "static server": ("address", ""),
     }
+
+
+@pytest.mark.parametrize(
+    ("state", "facts", "is_named"),
+    [
+        ("drain", BackendFacts(persistence="use-server"), True),
+        ("maint", BackendFacts(persistence="use-server"), False),
+        ("maint", BackendFacts(persistence="use-server", ignores_down="option persist"), True),
+        ("drain", BackendFacts(), False),
+    ],
+)
+def test_server_that_is_out_is_said_to_keep_its_sticky_clients(state, facts, is_named):
+    found = report(record("web-1", "10.0.0.1", state=state), record("web-2", "10.0.0.2"))
+    assert ("sticky" in explanation(replace(found, facts={"nodes": facts}), "web-1")["reason"]) is is_named
 
 
 def test_node_that_gets_traffic_has_all_stages() -> None:

@@ -86,3 +86,10 @@ def test_lacks(address, port, lacks):
 def test_only_a_given_key_is_contradicted(more, proxy, keys):
     settings = Settings.model_validate({"proxy": proxy})
     assert [each.place for each in contradicted_binds(settings, Listeners.of(TEXT + more, settings))] == keys
+
+
+def test_variable_before_a_port_still_tells_where_the_clients_of_a_service_connect():
+    listeners = Listeners.of('listen db\nbind "${ADDRESS}:5432"\n', Settings())
+    assert [each.port for each in listeners.of_service(ServiceSettings(name="db"))] == [5432]
+    assert listeners.of_service(ServiceSettings(name="other")) == ()
+    assert (ports(listeners), listeners.known.all) == ({80, 1936}, ())

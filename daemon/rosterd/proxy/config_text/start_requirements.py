@@ -85,6 +85,8 @@ class Needs:
     """The requirements of one text. `identities` has line, keyword and value of `user`, `uid`, `group` and `gid`."""
 
     listeners: list[Listener] = field(default_factory=list)
+    possible: list[Endpoint] = field(default_factory=list)
+    """Every address at the TCP ports of the `bind` lines that only HAProxy can read, such as `"${ADDRESS}:80"`."""
     socket_files: list[NeededPath] = field(default_factory=list)
     pidfiles: list[NeededPath] = field(default_factory=list)
     chroots: list[NeededPath] = field(default_factory=list)
@@ -105,7 +107,7 @@ def read_needs(text: str, host_name: str = "") -> Needs:
     words_of_global = [words for _, section, words in lines if section == "global"]
     own_name = _last_value(words_of_global, ["localpeer"]) or host_name
     prefix = _last_value(words_of_global, ["unix-bind", "prefix"])
-    needs = Needs()
+    needs = Needs(possible=list(_possible_endpoints(text)))
     for line, section, words in lines:
         if section == "global":
             _take_global(needs, line, words)
@@ -116,6 +118,20 @@ def read_needs(text: str, host_name: str = "") -> Needs:
         elif section == "peers" and words[0] in _PEERS and words[1] == own_name and len(words) > 2:
             _take_addresses(needs, line, words[2], words[3:], prefix, "tcp")
     return needs
+
+
+def at_any_address(address: str) -> tuple[Endpoint, ...]:
+    """Return the wildcard at each TCP port that an address names, whatever stands before its port."""
+    bare, transport = without_prefix(address)
+    return () if transport == "udp" or ":" not in bare else tuple(bind_endpoints(f":{bare.rpartition(':')[2]}"))
+
+
+def _possible_endpoints(text: str) -> Iterator[Endpoint]:
+    for number, section in section_texts(text):
+        if section.head.keyword in ("frontend", "listen"):
+            binds = (line for line in section.lines(number) if line.words[0] == "bind" and len(line.words) > 1)
+            for line in (each for each in binds if each.is_conditional or not _is_certain(each.written)):
+                yield from (each for address in line.words[1].split(",") for each in at_any_address(address))
 
 
 def _last_value(lines: list[list[str]], before: list[str]) -> str:
