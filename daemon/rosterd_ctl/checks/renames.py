@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from rosterd_ctl.checks.finding import Finding
-from rosterd_ctl.checks.kinds import Check
+from rosterd_ctl.checks.kinds import Check, Command
 from rosterd_ctl.checks.proposal import Proposal
 from rosterd_ctl.checks.routes import routes_in
 from rosterd_ctl.hints import docker_on, rosterctl
@@ -82,12 +82,13 @@ def _second_writer(proposal: Proposal, service: Service, host: HostState, other:
 def _running_rivals(proposal: Proposal, departing: set[str]) -> Iterator[Finding]:
     """Yield the rivals beside which a data service would start, also if it keeps its container."""
     of_known = {host.name: Rivals(host.containers, proposal.history) for host in proposal.hosts}
-    # Only beside a new service may an unknown container be its earlier name, and not a sidecar of plain Compose.
-    of_new = {host.name: Rivals(host.containers, proposal.history, departing) for host in proposal.hosts}
+    # No release knows a container of plain Compose. If it has left the file, it may be a stopped service's other name.
+    presumed = departing if proposal.command is Command.DEPLOY else ()
+    of_stopped = {host.name: Rivals(host.containers, proposal.history, presumed) for host in proposal.hosts}
     for step in proposal.plan.all_steps:
         if step.service.kind is Kind.DATA:
-            rivals = of_known if proposal.has_containers(step.service) else of_new
             for host in proposal.hosts_of(step.service):
+                rivals = of_known if host.running(step.service.name) else of_stopped
                 yield from _rivals_of_step(proposal, step, host, rivals[host.name])
 
 

@@ -130,6 +130,18 @@ def test_database_of_plain_compose_is_a_rival_of_its_new_name(empty):
     assert (databases(empty), empty.clashes) == (["db"], [])
 
 
+def test_database_of_plain_compose_stays_a_rival_after_a_failed_first_release(empty):
+    empty.web1.docker.create_volume("shop_db")
+    add_foreign(empty, "postgres", {"/data": ("shop_db", True)})
+    empty.build(web=Behaviour.CRASHES)
+    ends(as_advised(empty, empty.deploy), 1)
+    empty.web1.docker.stop("shop-db-1")
+    empty.web1.docker.start("postgres")
+    empty.build()
+    ends(as_advised(empty, empty.deploy), 0)
+    assert (databases(empty), empty.clashes) == (["db"], [])
+
+
 def test_deploy_of_the_new_name_alone_does_not_keep_both_in_the_release(world):
     rename(world, "db", "postgres")
     ends(as_advised(world, world.deploy, "postgres"), 0)
