@@ -9,6 +9,7 @@ import pytest
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.builds import BUILDS
 from rosterd_ctl.project.checkout import OWN_ENGINE, Checkout, Selection
+from rosterd_ctl.remote import local_images
 from rosterd_ctl.remote.build_names import borrowed, own_suffix
 from rosterd_ctl.remote.engine import connect
 from rosterd_ctl.remote.images import is_for, opened
@@ -69,6 +70,16 @@ class Overtaken(Checkout):
             with connect(OWN_ENGINE) as engine:
                 assert built_file(engine, "/version") == b"theirs"
         return has_worked
+
+
+@pytest.mark.parametrize(("flag", "gets_advice"), [("", False), ("--mount=type=tmpfs,target=/tmp", True)])
+def test_failed_build_is_sent_to_buildx_only_if_it_needs_that(local, monkeypatch, flag, gets_advice):
+    monkeypatch.setattr(local_images, "_has_buildx", lambda: False)
+    Path("compose.yaml").write_text("services: {app: {build: .}}")
+    Path("Dockerfile").write_text(f"FROM scratch\nRUN {flag} false\n")
+    with pytest.raises(Refused, match="the build has failed") as refusal:
+        built_file(local, "/file")
+    assert ("buildx" in str(refusal.value)) == gets_advice
 
 
 def test_each_of_two_runs_gets_its_own_build(local):

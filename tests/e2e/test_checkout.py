@@ -115,6 +115,23 @@ def test_refusal_has_the_place_and_no_part_of_a_value(file, text, place):
     assert "hush" not in str(refusal.value)
 
 
+@pytest.mark.parametrize(
+    ("mark", "encoding", "remedy"),
+    [
+        ("\ufeff", "utf-16-le", "UTF-16"),
+        ("\ufeff", "utf-16-be", "UTF-16"),
+        ("", "utf-16-le", "UTF-16"),
+        ("\xe4", "latin-1", "NAME=VALUE"),
+    ],
+    ids=range(4),
+)
+def test_env_file_in_another_encoding_gets_its_remedy(mark, encoding, remedy):
+    Path(".env").write_text(f"{mark}KEY=hush\r\n", encoding)
+    with pytest.raises(Refused, match=rf"\.env.*{remedy}") as refusal:
+        Checkout(Selection()).read()
+    assert "KEY" not in str(refusal.value).replace(r"\x00", "")
+
+
 def test_value_is_the_same_in_any_locale():
     Path(".env").write_text("KEY=Zürich", "utf-8")
     script = "from rosterd_ctl.project.checkout import *; print(ascii(Checkout(Selection()).variable('KEY')))"

@@ -15,6 +15,20 @@ BUILDS: Final = "rosterd.invalid/build"
 BUILD_VARIABLES: Final = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1", "DOCKER_DEFAULT_PLATFORM": ""}
 SCALED_TO_ZERO: Final = "x-scaled-to-zero"
 """The key of the resolved file for the services that are not released. Another service may need their images."""
+_BUILDKIT_OPTIONS: Final = ("dockerfile_inline", "secrets", "ssh", "additional_contexts")
+_BUILDKIT_SYNTAX: Final = re.compile(
+    r"""
+    ^[ \t]*(?:
+        \#[ \t]*syntax[ \t]*=
+        | RUN\s+--
+        | (?:COPY|ADD)\s+(?:--\S+\s+)*--(?!from=|chown=)
+        | (?:RUN|COPY)\s(?:.*\s)?<<-?["']?\w
+        | FROM\s+--platform=\$
+    )
+    """,
+    re.VERBOSE | re.MULTILINE | re.IGNORECASE,
+)
+"""What Docker's classic builder does not understand."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +39,11 @@ class Build:
     tag: str
     platform: str
     options: Document
+
+    @property
+    def needs_buildkit(self) -> bool:
+        dockerfile = re.sub(r"\\[ \t]*\n", " ", _dockerfile_of(self.options))
+        return any(map(self.options.get, _BUILDKIT_OPTIONS)) or bool(_BUILDKIT_SYNTAX.search(dockerfile))
 
 
 class Builds:

@@ -11,6 +11,9 @@ _QUOTE_IT: Final = "put the value in single quotes"
 _QUOTATIONS: Final = {
     r"Invalid template.*": f"a value has a `${{` that begins no variable: {_QUOTE_IT}",
     r"unterminated quoted value.*": "a value lacks its closing quote: add it",
+    r'line 1: unexpected character .* in variable name "(\\xff\\xfe|\\xfe\\xff|.?\\x00).*': (
+        "the file is in UTF-16, as Windows PowerShell writes with `>`: save it as UTF-8"
+    ),
     r"unexpected character .* in variable name.*": "this is not NAME=VALUE in UTF-8: quote a value of several lines",
     r"(failed to read [^\n]*)required variable.*": rf"\1a value needs an unset variable: set it, or {_QUOTE_IT}",
     r"(invalid interpolation format for \S+?)[.:]\s.*": r"\1: write a literal `$` as `$$`",

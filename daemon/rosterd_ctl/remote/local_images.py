@@ -73,7 +73,8 @@ def _build(local: Engine, checkout: Checkout, config: Document, builds: Builds, 
         for due in builds.rounds:
             variables = _secret_variables(checkout, config, due, faults) | local.build_variables
             if not checkout.build(due, builds.of_service.values(), variables):
-                raise Refused(f"the build has failed, and nothing was changed{_advice_on_buildx()}")
+                advice = _advice_on_buildx() if any(_needs_buildx(build, local) for build in due) else ""
+                raise Refused(f"the build has failed, and nothing was changed{advice}")
             for name, tag in bases.items():
                 if not has_name(local, tag, name):
                     raise Refused(f"another run has replaced the base image {name} during this build: deploy again")
@@ -113,6 +114,11 @@ def _secret_variables(
     return variables
 
 
+def _needs_buildx(build: Build, local: Engine) -> bool:
+    is_for_own_processor = is_for({"Architecture": local.platform.removeprefix("linux/")}, build.platform)
+    return build.needs_buildkit or not is_for_own_processor
+
+
 def _has_buildx() -> bool:
     return run(["docker", "buildx", "version"]).returncode == 0
 
@@ -121,8 +127,8 @@ def _advice_on_buildx() -> str:
     if _has_buildx():
         return ""
     return (
-        ". This machine lacks `docker buildx`: install it if the build is for another processor, "
-        "or has dockerfile_inline, secrets, ssh, additional_contexts or `RUN --mount`"
+        ". This machine lacks `docker buildx`: install it, since a build needs it for another processor, "
+        "dockerfile_inline, secrets, ssh, additional_contexts, and newer syntax such as `RUN --mount`"
     )
 
 

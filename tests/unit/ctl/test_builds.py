@@ -2,7 +2,7 @@
 
 import pytest
 
-from rosterd_ctl.project.builds import SCALED_TO_ZERO, Builds, images_in
+from rosterd_ctl.project.builds import SCALED_TO_ZERO, Build, Builds, images_in
 
 
 @pytest.mark.parametrize(
@@ -17,6 +17,23 @@ from rosterd_ctl.project.builds import SCALED_TO_ZERO, Builds, images_in
 )
 def test_images_of_a_dockerfile(dockerfile, images):
     assert images_in(dockerfile, {"TAG": "2"}) == images
+
+
+@pytest.mark.parametrize(
+    ("line", "options", "is_needed"),
+    [
+        ("RUN pip install --no-cache-dir nothing && echo $((1 << 2))", {}, False),
+        ("COPY --from=base --chown=app a b", {}, False),
+        ("RUN \\\n  --mount=type=cache,target=/root/.cache pip install", {}, True),
+        ("COPY --from=base --chmod=755 a b", {}, True),
+        ("RUN <<END", {}, True),
+        ("FROM --platform=$BUILDPLATFORM golang", {}, True),
+        ("RUN true", {"secrets": [{"source": "token"}]}, True),
+    ],
+)
+def test_only_some_builds_need_buildkit(tmp_path, line, options, is_needed):
+    (tmp_path / "Dockerfile").write_text(f"FROM debian\n{line}\n")
+    assert Build("app", "tag", "linux/amd64", {"context": str(tmp_path), **options}).needs_buildkit == is_needed
 
 
 def built_on(image, **options):
