@@ -13,6 +13,7 @@ from testbed.containers.lab import needs_lab
 from testbed.containers.quick_start import documented, failed
 from testbed.polling import until
 from tests.e2e.laptop import Checkout, Laptop, base_images, connect_by_wireguard, logins
+from tests.e2e.ledger import Ledger
 from tests.e2e.readme import containers, printed, until_served
 from tests.e2e.team import NOTES, SHOP, Team
 
@@ -226,6 +227,16 @@ def test_app_that_runs_once_keeps_its_data_and_every_request(team):
     assert team.page(NOTES) == ["3", "second", str(sum(each.method == "POST" for each in responses))]
     assert notes.outcomes() == ["kept", "undone", "undone", "kept"]
     assert str(web1.home / "notes" / "data") in web1.docker("inspect", "--format={{.Mounts}}", "notes")
+
+
+@pytest.mark.stored_data
+def test_renamed_postgres_has_one_writer_after_its_release_is_undone(team):
+    ledger = Ledger(team.web1, team.laptop, "ledger")
+    ledger.undo_rename()
+    ledger.define("db")
+    ledger.run_as_advised("deploy --yes")
+    ledger.require_all_rows_in("db")
+    ledger.run("down --volumes --yes --confirm ledger")
 
 
 @pytest.mark.stored_data
