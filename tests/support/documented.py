@@ -204,6 +204,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "done",
         r"rosterctl exec db psql -U postgres -c '\password'",
         "rosterctl deploy && rosterctl deploy db",
+        "ssh web1 docker stop shop-db-1 && rosterctl deploy",
         "curl -H 'Host: example.org' http://web1/",
         "rosterctl balancers",
         "rosterctl deploy -f compose.yaml --env-file production.env",
