@@ -94,8 +94,9 @@ def fill(disk: Path) -> Path:
 
 
 def test_servers_are_added_on_a_full_disk_and_the_file_is_written_later(tmp_path: Path, disk: Path) -> None:
-    """The status has the error until there is free space again."""
+    """The status has the error until there is free space again, which ends the back-off."""
     with on_disk(tmp_path, disk) as balancer:
+        balancer.write_settings({"reload": {"backoff_first_s": 3600.0, "backoff_max_s": 3600.0}})
         balancer.start()
         first = balancer.add_web()
         balancer.wait_served(first)
@@ -104,6 +105,7 @@ def test_servers_are_added_on_a_full_disk_and_the_file_is_written_later(tmp_path
             second = balancer.add_web()
             balancer.until(lambda: second.address in balancer.answering(), "the newcomer to answer")
             balancer.until(lambda: "the disk is full" in file_error(balancer), "the daemon to say so")
+            balancer.daemon.wait_event("disk.full")
             filler.unlink()
             balancer.wait_served(first, second)
         balancer.until(lambda: file_error(balancer) == "", "the error to be over")

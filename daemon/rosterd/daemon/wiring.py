@@ -164,7 +164,7 @@ def build_control(deps: Dependencies) -> Control:
     steering = SteeringController(deps.edits.rollout, state, feed, loop, deps.writers)
     certificates = CertificateProvider(CertificateKeeper(deps.runtime, deps.clock, time.time), balancers)
     reconciler: Reconciler = Reconciler(deps, state, feed, steering, certificates)
-    disks = DiskWatch(deps.edits.rollout.newest.settings.proxy)
+    disks = DiskWatch(deps.edits.rollout.newest.settings.proxy, reconciler.config_updater.on_disk_freed)
     rollout, referenced = deps.edits.rollout, deps.installer.referenced
     control: Control = Control(
         reconciler=reconciler,

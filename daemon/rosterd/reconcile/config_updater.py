@@ -462,6 +462,12 @@ class ConfigUpdater:
             self._reload.job.not_before = self._write.not_before = self._clock()
             self._backoff = self._new_backoff()
 
+    def on_disk_freed(self) -> None:
+        """End the back-off of what may have failed for lack of space."""
+        self._write.not_before = self._clock()
+        self.on_haproxy_back()
+        self._wake()
+
     def on_template_error(self, revision: ConfigRevision, error: TemplateError) -> None:
         if isinstance(error, RenderFailed) and self._rollout.is_on_trial(revision):
             self._retry_later(revision, error, None)  # the machine may have the time or memory later
