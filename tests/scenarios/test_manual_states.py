@@ -159,6 +159,39 @@ def test_static_servers_keep_their_states_until_their_line_is_edited(tmp_path, s
         assert site.state("unchecked", "quoted") is AdminState.MAINT
 
 
+def test_only_a_command_ends_a_state_while_no_daemon_runs(tmp_path):
+    with Balancer(tmp_path) as balancer:
+
+        def take_out_and_stop():
+            balancer.haproxy.ask("disable server nodes/web1")
+            balancer.until(lambda: "disabled" in balancer.haproxy.config.read_text().split(), "the state in the file")
+            assert balancer.daemon.end() == 0
+
+        def state_after_the_start():
+            balancer.daemon.start()
+            balancer.wait_ready()
+            balancer.wait_converged()
+            return balancer.running_server("web1").state
+
+        balancer.start()
+        balancer.wait_served(balancer.add_web(), balancer.add_web(name="web1"))
+        outdated = balancer.haproxy.config.read_text()
+        take_out_and_stop()
+        balancer.haproxy.stop()
+        balancer.haproxy.config.write_text(outdated)
+        balancer.haproxy.start()
+        assert balancer.running_server("web1").state is AdminState.READY
+        assert state_after_the_start() is AdminState.MAINT
+
+        for restarts in (False, True):
+            take_out_and_stop()
+            if restarts:
+                balancer.haproxy.stop()
+                balancer.haproxy.start()
+            balancer.haproxy.ask("enable server nodes/web1")
+            assert state_after_the_start() is AdminState.READY
+
+
 def test_own_servers_serve_before_the_daemon_after_a_restart_of_the_container(tmp_path, servers):
     """A line in a second loop has a member's address too."""
     second = LOOP.replace("{{ server.line }}", "server {{ server.name }} {{ server.address }}:{{ server.port }}")

@@ -54,6 +54,8 @@ class _Server:
     has_check: bool
     initial_weight: str
     admin: str
+    file_bit: int = 0
+    """The bit of srv_admin_state for `disabled` in the file, which no command clears."""
     health: str = _UP
     is_checked: bool = False
     checked_at: float | None = None
@@ -72,11 +74,12 @@ class _Server:
     def state_row(self) -> str:
         """Return the row of `show servers state`."""
         health = _DOWN if self.is_in_maintenance else self.health
+        admin = int(self.admin) | self.file_bit
         status = _CHECK_NUMBERS[self.failure] if self.is_checked else "1"
         result = "0" if not self.is_checked else "2" if self.failure else "3"
         check = "0" if not self.has_check else "2" if self.checked_at is None else "6"
         return (
-            f"3 nodes {self.id} {self.name} {self.address} {health} {self.admin} {self.weight} {self.initial_weight} 7 "
+            f"3 nodes {self.id} {self.name} {self.address} {health} {admin} {self.weight} {self.initial_weight} 7 "
             f"{status} {result} 3 {check} 0 0 0 - {self.port} - 0 0 - - 0\n"
         )
 
@@ -205,7 +208,7 @@ class SimulatedHAProxy(HAProxyFake):
         for name, address, port, number, weight, check, disabled in _LINE.findall(text):
             server = _Server(name, address, port, number, weight, bool(check), weight, _READY)
             if disabled:
-                server.admin = _DISABLED_IN_FILE
+                server.admin, server.file_bit = _DISABLED_IN_FILE, 4
             if check:
                 server.checked_at = self.clock() + CHECK_S
             if before and name not in before:

@@ -46,6 +46,7 @@ class StoredNotes:
                 "state": note.state.value,
                 "awaits_return": note.awaits_return,
                 "returned_at": note.returned_at,
+                "worker": note.worker,
             }
             for (service, name), note in lasting.notes.items()
         ]
@@ -82,5 +83,6 @@ def _notes_in(stored: Any) -> Mapping[ServerKey, ManualNote]:  # noqa: ANN401  a
             is_of_machine=bool(row.get("is_of_machine", True)),
             awaits_return=bool(row.get("awaits_return")),
             returned_at=None if returned_at is None else float(returned_at),
+            worker=str(row["worker"]) if row.get("worker") else None,
         )
     return notes

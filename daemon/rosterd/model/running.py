@@ -112,6 +112,8 @@ class RunningServer:
     """It is `checked` by the daemon's first check alone. The daemon sets this; HAProxy has no result yet."""
     has_own_check: bool = field(default=True, compare=False)
     """False if no check of its own runs, so that `up` proves nothing. No plan depends on this."""
+    began_out: bool = field(default=False, compare=False)
+    """Its line says `disabled` or `weight 0`, so only a command can have put it into the traffic."""
 
     @property
     def has_weight(self) -> bool:
@@ -173,6 +175,13 @@ class Running:
     """By the server that each one checks. They are not among `backends`."""
     order: Mapping[str, tuple[str, ...]] = field(default_factory=dict, compare=False)
     """The servers of each backend as HAProxy listed them at the last poll of all servers."""
+    started_at: str = field(default="", compare=False)
+    """The worker's start, as HAProxy prints it."""
+
+    @property
+    def worker(self) -> str:
+        """Identifies the worker. Its pid alone does not: the next container or boot may give out the same one."""
+        return f"{self.pid}@{self.started_at}"
 
 
 def was_reset(before: int, after: int) -> bool:

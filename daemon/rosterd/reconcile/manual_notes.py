@@ -7,7 +7,7 @@ may be another machine. Without them, notes only pass the state of a machine on 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Container, Mapping
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
@@ -38,6 +38,8 @@ class ManualNote:
     """The member has left or failed with this state."""
     returned_at: float | None = None
     """When the member came back with this state, in Unix time."""
+    worker: str | None = None
+    """The last worker of HAProxy that has had this state; None if that is not known."""
 
 
 class Lasting(NamedTuple):
@@ -77,9 +79,25 @@ class ManualNotes:
 
     def end_outdated(self, table: Table, running: Running | None) -> None:
         """End the pending notes that must not enter the next decision; `servers` sees which of its own are enabled."""
-        enabled = [key for key in self.pending if _is_enabled(key, running) and key not in self.servers.kept]
+        skipped = self.never_held_by(running).union(self.servers.kept) if running else frozenset()
+        enabled = [key for key in self.pending if _is_enabled(key, running) and key not in skipped]
         moved = [key for key in self.pending if _has_moved(key, self.all[key], table)]
         self._end([*enabled, *moved])
+
+    def see_worker(self, worker: str, shown: Container[ServerKey]) -> None:
+        """Note that this worker has the states of the `shown` servers, and those of new notes."""
+        held = (key for key, note in self.all.items() if note.worker != worker and (key in shown or not note.worker))
+        if changes := {key: replace(self.all[key], worker=worker) for key in held}:
+            self._set({**self.all, **changes})
+
+    def never_held_by(self, running: Running) -> frozenset[ServerKey]:
+        """Return the servers whose state this worker never had, since it has started from an outdated file.
+
+        If such a server is ready, no operator has enabled it.
+        """
+        of_others = (key for key, note in self.all.items() if note.worker not in (None, running.worker))
+        servers = ((key, running.backends.get(key[0], {}).get(key[1])) for key in of_others)
+        return frozenset(key for key, server in servers if server is not None and not server.began_out)
 
     def follow_ranges(self, table: Table, ports: Ports, lines: ServersByBackend) -> None:
         """Give the new ports of a machine that is out its state, and end the notes of ports that it has given up."""
@@ -192,7 +210,7 @@ def _next_note(
     if server is not None and state is not None:
         shown = _new_note(key, state, server.address, table)
         if shown and note and note.state is state:
-            return replace(shown, awaits_return=note.awaits_return, returned_at=note.returned_at)
+            return replace(shown, awaits_return=note.awaits_return, returned_at=note.returned_at, worker=note.worker)
         return shown
     if server is not None:
         # Unless the note is pending, HAProxy has held the state, and an operator or a tag has ended it there.

@@ -325,6 +325,8 @@ class Observer:
         """
         manual, settings = self._haproxy.manual, outcome.revision.settings
         manual.notes.follow(lasting_states(manual.all, settings), outcome.decision.lines, outcome.table, time.time())
+        if self._haproxy.running is not None:
+            manual.notes.see_worker(self._haproxy.running.worker, manual.shown)
         if settings.proxy.apply_mode == "reload":
             manual.restore_only(())
         elif self._haproxy.running is not None:
@@ -334,7 +336,7 @@ class Observer:
         """End the notes that the members, HAProxy or the settings have outdated, and add those of new ports."""
         manual, notes = self._haproxy.manual, self._haproxy.manual.notes
         if self._haproxy.running is not None:
-            manual.see_enabled(self._haproxy.running.backends)
+            manual.see_enabled(self._haproxy.running)
         if notes.all:
             notes.end_outdated(self._membership.table, self._haproxy.running)
             notes.follow_ranges(self._membership.table, revision.ports, lines)

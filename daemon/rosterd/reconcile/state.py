@@ -124,9 +124,10 @@ class ManualStates:
         self._restoring = {key: state for key, state in waiting.items() if key not in shown}
         self.shown, self._pid = shown, pid
 
-    def see_enabled(self, backends: Mapping[str, Mapping[str, RunningServer]]) -> None:
+    def see_enabled(self, running: Running) -> None:
         """End the notes of the servers that an operator has enabled while their members are away."""
-        self.notes.end_of_servers(self.away.see(backends, self._restoring))
+        restoring = self.notes.never_held_by(running).union(self._restoring)
+        self.notes.end_of_servers(self.away.see(running.backends, restoring))
 
     def end_unnoted(self) -> None:
         """Give up the away servers whose notes have ended. What HAProxy still shows of them is no override."""
@@ -210,7 +211,7 @@ class HAProxyState:
         """Take the overrides that a worker had just before the reload that replaces it."""
         self._newest = ()
         if self.running is not None:
-            self.manual.see_enabled(backends)
+            self.manual.see_enabled(replace(self.running, backends=backends))
             overridden = {
                 (service, name): server
                 for service, servers in self._standby.marked(replace(self.running, backends=backends)).backends.items()
@@ -234,6 +235,7 @@ class HAProxyState:
         self._newest = ()
         newly_answering = self._servers.take(running.backends)
         self._see_manual_states(running.pid, self._servers.out_of_traffic, template_servers)
+        self.manual.notes.see_worker(running.worker, self.manual.shown)
         self._note_answered(newly_answering)
         if not self._has_seen:  # a server gets requests after its first check, in the time before this process too
             self._has_seen = True

@@ -329,6 +329,7 @@ def _condition(words: tuple[str, ...]) -> Mapping[str, Any]:
         "stopping": op_state == _STOPPING,
         "is_ramping": op_state == _STARTING,
         "disabled_in_file": state is AdminState.MAINT and bool(admin_bits & _DISABLED_IN_FILE),
+        "began_out": bool(admin_bits & _DISABLED_IN_FILE) or initial_weight == 0,
         "check_failure": failure,
         "rising": op_state == _STOPPED and only_check_decides and not failure,
         "unresolved": bool(admin_bits & _UNRESOLVED),

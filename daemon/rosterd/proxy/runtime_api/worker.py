@@ -70,6 +70,7 @@ class Info:
     pid: int
     description: str
     stopping: bool = False
+    started_at: str = ""
 
 
 def parse_observation(text: str) -> Running:
@@ -87,6 +88,7 @@ def parse_observation(text: str) -> Running:
         backends=state.backends,
         sessions=parse_sessions(stat_text) if stat_text.strip() else {},
         stopping=info.stopping,
+        started_at=info.started_at,
         checking=state.checking,
         probes=state.probes,
         order=state.order,
@@ -100,7 +102,7 @@ def structure_of(info: Info) -> str:
 
 _INFO_FIELDS = {
     key: re.compile(rf"(?m)^{key}:[ \t]*(.*?)[ \t]*$")
-    for key in ("Version", "Pid", "description", "Stopping", "Uptime_sec", "BootTime_ms")
+    for key in ("Version", "Pid", "description", "Stopping", "Uptime_sec", "BootTime_ms", "Start_time_sec")
 }
 """`show info` has dozens of fields and is polled often, so the parser searches only for these."""
 
@@ -112,6 +114,7 @@ def parse_info(text: str) -> Info:
         pid=number(SHOW_INFO, _field(text, "Pid")),
         description=_value(text, "description"),
         stopping=_value(text, "Stopping") == "1",
+        started_at=_value(text, "Start_time_sec"),
     )
 
 
