@@ -18,7 +18,7 @@ from dataclasses import dataclass, replace
 from itertools import chain
 
 from rosterd.members.table import Matching, Table, alive_address, changed_names
-from rosterd.model import Address, Backend, Quarantined, Server, ServerKey, Status
+from rosterd.model import Address, Backend, Quarantined, Server, ServerKey, Status, member_of
 from rosterd.model.layered import changed_keys
 from rosterd.policy.candidates import InUse, NeedsFullDecision, OtherServers, Ports, matching_members, wanted_names
 from rosterd.policy.decision import Decision
@@ -63,6 +63,8 @@ def decide_changes(
     is_same_guard = (guarded, trusts) == (bool(past.decision.guard), past.decision.trusts_checks)
     for key in _ended_holds(past, view, changed, now, is_same_guard=is_same_guard):
         concerned.setdefault(key[0], set()).add(key[1])
+    for key in list(_ports_beside_held(past.decision, concerned)):
+        concerned[key[0]].add(key[1])
     rules = Rules(table=table, view=view, limits=limits, now=now, ports=ports, guarded=guarded, trusts_checks=trusts)
     earlier = replace(rules, table=past.table, view=past.view)
     if any(rules.minimum_of(each) != earlier.minimum_of(each) for each in ports.pairs.values()):
@@ -188,6 +190,14 @@ def _ended_holds(
     found = [(service, name) for service, name in of_changed if name in decision.holds[service]]
     healths = changed_keys(before.answering, view.answering) | changed_keys(before.down_since, view.down_since)
     return [*found, *((service, name) for service, name in healths if name in decision.holds.get(service, ()))]
+
+
+def _ports_beside_held(decision: Decision, concerned: Mapping[str, set[str]]) -> Iterator[ServerKey]:
+    """Yield all servers of the machines with a held port among the `concerned`: `min_servers` keeps them together."""
+    for backend in decision.backends if decision.held else ():
+        holds, names = decision.holds.get(backend.service, {}), concerned.get(backend.service, ())
+        for member in {member_of(name) for name in names if name in holds}.difference(holds):
+            yield from ((backend.service, name) for name in backend.names_of(member))
 
 
 def _review_at(

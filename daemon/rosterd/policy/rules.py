@@ -338,7 +338,7 @@ class Maximum:
 # A spare is a server that the other rules would remove.
 #
 # - A server whose hold has expired stays while fewer than `min_servers` others are healthy. Healthy spares stay first,
-#   then those whose members were alive last. A machine with a range stays whole.
+#   then those whose members were alive last. A machine with a range stays whole, also if some ports are still held.
 # - The server of a member that left keeps its traffic while it is healthy and no wanted server is. If the service has
 #   no wanted member it is removed: an operator may shut a service down.
 # - One query can drain many nodes, so the last server that a tag drains keeps its traffic while it is healthy and no
@@ -384,16 +384,23 @@ class Minimum:
         spares = [each for each in spares if self._takes_traffic(each)]
         wanted = [each for each in candidates if not each.is_spare and self._takes_traffic(each)]
         answering = self.others.answering + sum(1 for each in wanted if self._is_healthy(each))
-        missing = max(0, self.min_servers - answering)
-        expired = sorted((each for each in spares if each.why == OVERDUE), key=self._rank)
-        machines = {member_of(each.server.name) for each in expired[:missing]}
-        overdue = [each for each in expired if member_of(each.server.name) in machines]
+        overdue = self._needed_overdue([each for each in spares if each.why == OVERDUE], wanted, answering)
         wanted += overdue
         needed = list(overdue)
         has_wanted = self.others.take_traffic or bool(wanted)
         if self.min_servers > 0 and has_wanted and not (answering or any(self._is_healthy(each) for each in overdue)):
             needed += [each for each in spares if each.why == LEFT and not self._is_down(each)]
         return {each.server.name for each in needed}
+
+    def _needed_overdue(
+        self, expired: Sequence[Candidate], wanted: Iterable[Candidate], answering: int
+    ) -> list[Candidate]:
+        """Return the expired servers of the machines that the service needs. No port replaces one of its machine."""
+        machines = {member_of(each.server.name) for each in expired}
+        held = [each for each in wanted if each.hold and member_of(each.server.name) in machines]
+        missing = max(0, self.min_servers - answering + sum(map(self._is_healthy, held)))
+        needed = {member_of(each.server.name) for each in sorted((*expired, *held), key=self._rank)[:missing]}
+        return [each for each in expired if member_of(each.server.name) in needed]
 
     def _rank(self, spare: Candidate) -> tuple[bool, float, str]:
         return self._is_down(spare), -(spare.hold.since if spare.hold else 0.0), spare.server.name
