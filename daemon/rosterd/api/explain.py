@@ -278,8 +278,9 @@ def _port(report: Report, service: ServiceSettings, member: Member | Quarantined
         return
     ports = Ports(report.services)
     if (owner := ports.owner_of_plain(member, service)) is not None:
-        port = ports.port_of(member, service)
-        text = f"{port}: the port tag applies to {owner.name}; this service uses port.{service.name}"
+        text = f"the port tag applies to {owner.name}; this service uses port.{service.name}"
+        if member.name in (servers := ports.servers_of(member, service)):  # `_merged` names the ports of a range
+            text = f"{servers[member.name]}: {text}"
         yield _passes("port", text, setting="services.port", service=service.name)
 
 

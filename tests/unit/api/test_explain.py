@@ -257,6 +257,14 @@ def test_service_counts_only_its_own_servers() -> None:
     assert explanation(found, "web-1")["gets_traffic"]
 
 
+def test_stage_of_a_range_in_another_service_names_no_single_port() -> None:
+    services = ServiceSettings(name="web", port=80), ServiceSettings(name="grpc", port=9000)
+    table = table_of(record("web-1", port="8080", **{"port_count.grpc": "2"}))
+    found = replace(report(), table=table, services=services, decision=decide(table, services, EMPTY, LIMITS, 10.0))
+    texts = [each["text"] for each in explanation(found, "web-1")["stages"] if each["stage"] == "port"]
+    assert texts == ["the port tag applies to web; this service uses port.grpc"]
+
+
 def test_stage_of_a_service_at_another_port_names_its_tag() -> None:
     """The tag `port` is for the first service."""
     services = ServiceSettings(name="web", port=80), ServiceSettings(name="grpc", port=9000, hosts=("g.example.org",))
