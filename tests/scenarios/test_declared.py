@@ -193,6 +193,19 @@ def test_site_changes_its_whole_name_without_a_reload_and_a_new_daemon_mends_the
         assert (balancer.get(SHOP)[0], balancer.running().pid) == (404, worker)
 
 
+def test_forget_ends_a_site_whose_only_machine_has_crashed(tmp_path):
+    with started(tmp_path) as balancer:
+        balancer.write_settings({"policy": {"stable_addresses": True, "hold_s": 600.0}})
+        balancer.start()
+        web = balancer.add_web(role="shop", hosts=SHOP)
+        wait_site(balancer, SHOP, web)
+        web.crash()
+        balancer.daemon.wait_event("member.failed", member=web.name)
+        balancer.daemon.wait_event("server.down", server=web.name)
+        assert balancer.daemon.command("forget", "shop").returncode == 0
+        balancer.daemon.wait_event("service.forgotten", service="shop")
+
+
 def test_staging_takes_the_role_of_production_only_after_forget(tmp_path):
     with started(tmp_path, declared=[{"hosts": [SHOP], "match": {"env": "production"}}, {"hosts": ["*"]}]) as balancer:
 

@@ -915,9 +915,9 @@ def rotate(
 def forget(*, service: str, settings: Path | None, reason: str) -> int:
     """Make every balancer give up the routes of SERVICE, which it would keep for a day after its last member.
 
-    SERVICE is its name or one of its host names. Exit code 1 if it still has members, no balancer has it, or one
-    does not respond. With the name of a failed node instead, the balancers remove its servers, stop looking for it,
-    and end the manual state that they keep for it.
+    SERVICE is its name or one of its host names. Exit code 1 if it still has members that are alive or pass their
+    checks, no balancer has it, or one does not respond. With the name of a failed node instead, the balancers remove
+    its servers, stop looking for it, and end the manual state that they keep for it.
     """
     from rosterd.cli import forget
 

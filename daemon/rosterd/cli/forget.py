@@ -22,7 +22,7 @@ OTHERS_WITHIN_S = 15.0
 
 _WORDS = {
     FORGOTTEN: "has forgotten it",
-    IN_USE: "keeps it, because it has members: stop them first",
+    IN_USE: "keeps it, because it has members: stop them first, and forget each failed one by its node's name",
     UNKNOWN: "has no declared service of this name or host, and no failed node of this name",
 }
 _SILENT = "does not respond, and may keep it: repeat this when its rosterd runs again"

@@ -285,7 +285,9 @@ async def _forget(
 ) -> bytes:
     name = payload.decode("ascii", "replace")
     response: str = reconciler.catalog.forget(name)
-    if response == forget_query.UNKNOWN:
+    if response == forget_query.IN_USE:
+        reconciler.forget_dead_servers(name)  # the command asks again
+    elif response == forget_query.UNKNOWN:
         was_kept = reconciler.forget_machine(name)
         held_name = names.free(name)
         if await missing.give_up(name) or was_kept or held_name:

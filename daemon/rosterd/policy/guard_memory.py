@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 
 from rosterd.members.table import Table
 from rosterd.model import ServerKey, Status, member_of
@@ -39,6 +39,14 @@ class GuardMemory:
         keys = frozenset(_held_servers_of(machine, served, table, enabled))
         self.forgotten |= keys
         return bool(keys)
+
+    def forget_dead(self, service: str, servers: Collection[str], table: Table) -> None:
+        """End the holds of a service whose `servers` are all down, with no member alive.
+
+        A server that answers stays: gossip may have lost its member on this balancer alone.
+        """
+        if all((service, name) in self._down and not _is_alive(name, table) for name in servers):
+            self.forgotten |= {(service, name) for name in servers}
 
     def follow(self, before: Decision, decision: Decision, table: Table) -> None:
         """Take a decision that has replaced the one `before`."""

@@ -722,6 +722,10 @@ class Reconciler:
         had_notes = self.end_notes(name)
         return had_servers or had_notes
 
+    def forget_dead_servers(self, service: str) -> None:
+        """Remove the servers of a service if each is down and its member is away, so that `forget` can end it."""
+        self._guard.forget_dead(service, self.decider.served.get(service, {}), self.membership.table)
+
     def override_guard(self) -> None:
         self.decider.override_guard()
         self.wake("operator")

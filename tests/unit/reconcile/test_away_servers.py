@@ -10,6 +10,7 @@ from dataclasses import replace
 import pytest
 
 from rosterd.daemon.stored_away import away_fields, kept_in
+from rosterd.daemon.wiring import _forget
 from rosterd.model import AdminState
 from rosterd.policy import decide
 from rosterd.policy.away import MAX_AWAY_SERVERS, away_lines
@@ -18,7 +19,7 @@ from rosterd.reconcile.away_servers import KEEP_S
 from rosterd.recording.frames import FrameEncoder, TimedDecision, advanced, inputs_of, json_of
 from rosterd.settings import ServiceSettings
 from tests.simulation.laws import serving
-from tests.simulation.manner import RELOADING, Manner
+from tests.simulation.manner import DECLARED, RELOADING, Manner
 from tests.simulation.world import Node, World, world
 from tests.support.deciding import HOLD, LONGEST, NODES, VIEW, Balancer, web
 
@@ -177,6 +178,67 @@ async def test_restart_from_an_outdated_file_is_no_enable(fleet):
     fleet.haproxy.restart()
     await fleet.wait(SOON_S)
     assert (fleet.state(), fleet.balancer.served_names, list(fleet.report.manual_notes)) == (MAINT, {"web-2"}, [KEY])
+
+
+@pytest.mark.parametrize("status", ["alive", "left"])
+@pytest.mark.parametrize("state", ["maint", "drain"])
+async def test_start_from_an_outdated_file_before_the_daemon_is_no_enable(fleet, state, status):
+    outdated = fleet.haproxy.config.read_text()
+    await fleet.set(state)
+    await fleet.gossip(status=status)
+    await fleet.balancer.stop()
+    fleet.haproxy.config.write_text(outdated)
+    fleet.haproxy.restart()
+    await fleet.wait(SOON_S)
+    assert serving(fleet.balancer) == {"web-2"}
+    await fleet.gossip(status="alive")
+    assert fleet.state() is AdminState(state)
+    await fleet.set("ready")
+    assert serving(fleet.balancer) == {"web-1", "web-2"}
+
+
+@pytest.mark.parametrize("status", ["alive", "left"])
+@pytest.mark.parametrize("worker", ["same", "same, with an outdated file", "new"])
+async def test_enable_while_no_daemon_runs_ends_the_state(fleet, worker, status):
+    outdated = fleet.haproxy.config.read_text()
+    await fleet.set("maint")
+    await fleet.gossip(status=status)
+    await fleet.balancer.stop()
+    if worker == "new":
+        fleet.haproxy.restart()
+    elif worker != "same":
+        fleet.haproxy.config.write_text(outdated)
+    await fleet.set("ready")
+    await fleet.gossip(status="alive")
+    assert (fleet.state(), fleet.reconciler.haproxy.manual.notes.all) == (READY, {})
+
+
+async def test_enable_of_one_port_leaves_the_last_machine_whole(fleet):
+    fleet.cluster.change("web-2", status="left")
+    await fleet.gossip(tags=(("port_count", "3"),))
+    ports = serving(fleet.balancer)
+    await fleet.gossip(2 * LONGEST, status="failed")
+    await fleet.set("maint", "web-1:3001")
+    await fleet.set("ready", "web-1:3001")
+    assert (len(ports), serving(fleet.balancer)) == (3, ports)
+    await fleet.join("web-3", "10.0.0.3")
+    assert serving(fleet.balancer) == {"web-1:3001", "web-3"}
+
+
+@pytest.mark.parametrize(
+    ("status", "failure", "expected"),
+    [("failed", "L4CON", "forgotten"), ("failed", "", "in use"), ("alive", "L4CON", "in use")],
+)
+async def test_forget_ends_a_service_whose_members_are_dead(tmp_path, status, failure, expected):
+    async with world(tmp_path, 1, replace(DECLARED, proxy=POLLS)) as place:
+        fleet = Fleet(place)
+        await fleet.join("web-1", "10.0.0.1", role="nodes", hosts="a.test")
+        fleet.cluster.failures["web-1"] = failure
+        await fleet.gossip(status=status)
+        assert await _forget(fleet.reconciler, None, None, b"nodes") == b"in use"
+        await fleet.wait(1.0)
+        assert bool(fleet.balancer.served_names) is (expected == "in use")
+        assert await _forget(fleet.reconciler, None, None, b"nodes") == expected.encode()
 
 
 async def test_drain_that_is_set_meanwhile_returns_as_a_drain(fleet):
