@@ -293,7 +293,7 @@ def test_duration_is_shown_in_one_unit(seconds: float | None, text: str) -> None
 
 def test_every_kind_of_hold_has_a_text() -> None:
     """The texts are in a module of their own, so that commands need not load the policy."""
-    kinds = {hold.QUARANTINED, hold.OVERDUE, hold.LEFT, hold.DRAINED}
+    kinds = {hold.QUARANTINED, hold.OVERDUE, hold.LEFT, hold.DRAINED, hold.ENABLED}
     assert hold_reasons.REASONS.keys() == kinds | {Status.FAILED.value, Status.UNSEEN.value}
 
 
