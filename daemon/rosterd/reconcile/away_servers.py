@@ -9,7 +9,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -134,6 +134,13 @@ class AwayServers:
         if (kept, enabled) != (self.kept, self.enabled):
             self.kept, self.enabled = kept, enabled
             self._on_change()
+
+
+def has_gone_with_state(states: Iterable[ServerKey], before: Table, after: Table) -> bool:
+    """Return whether the member of a server with a manual state is alive in one table, and no longer in the next."""
+    if after is before:
+        return False
+    return any(_is_alive(before.entry_of(name)) and not _is_alive(after.entry_of(name)) for _, name in states)
 
 
 def _removed_lines(before: ServersByBackend, lines: ServersByBackend) -> Iterator[tuple[ServerKey, Server]]:

@@ -84,6 +84,15 @@ class ManualNotes:
         moved = [key for key in self.pending if _has_moved(key, self.all[key], table)]
         self._end([*enabled, *moved])
 
+    def end_lifted(self, running: Running, kept: Container[ServerKey]) -> None:
+        """End the notes of the servers that an operator has enabled, but not the `kept` ones.
+
+        `follow` would end them too, but not if the next decision removes the server.
+        """
+        held = (key for key in self.all if key not in self.pending and key not in kept)
+        if lifted := {key for key in held if _is_enabled(key, running)}:
+            self._set({key: note for key, note in self.all.items() if key not in lifted})
+
     def see_worker(self, worker: str, shown: Container[ServerKey]) -> None:
         """Note that this worker has the states of the `shown` servers, and those of new notes."""
         held = (key for key, note in self.all.items() if note.worker != worker and (key in shown or not note.worker))

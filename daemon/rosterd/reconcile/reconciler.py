@@ -33,6 +33,7 @@ from rosterd.proxy.installer import Applied, Installer
 from rosterd.proxy.own_check import OwnCheck, passes, passes_exactly
 from rosterd.proxy.running_map import read_routes
 from rosterd.proxy.socket import HAProxySocket
+from rosterd.reconcile.away_servers import has_gone_with_state
 from rosterd.reconcile.catalog import Catalog
 from rosterd.reconcile.claims_file import ClaimsFile
 from rosterd.reconcile.config_updater import ConfigUpdater
@@ -329,7 +330,12 @@ class Reconciler:
             stored = self.config_updater.config_on_disk()
             self.decider.inherit_from_file(stored)
             self.follow_ups.returning.take_stored(stored or "")
+        table = self.membership.table
         self._journal.members_changed(await self.decider.take_members(now))
+        if has_gone_with_state(self.decider.overrides, table, self.membership.table):
+            # An `enable server` from before the leave must not count as one for a server that is away.
+            self.polls.request_now(self._clock())
+            await self._poll_haproxy()
         if await self._update_services(now):
             self._journal.members_changed(await self.decider.take_members(now))  # tags for a new service count now
         with self._logging_overrides():

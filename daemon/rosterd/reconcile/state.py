@@ -125,9 +125,10 @@ class ManualStates:
         self.shown, self._pid = shown, pid
 
     def see_enabled(self, running: Running) -> None:
-        """End the notes of the servers that an operator has enabled while their members are away."""
+        """End the notes of the servers that an operator has enabled, also while their members are away."""
         restoring = self.notes.never_held_by(running).union(self._restoring)
         self.notes.end_of_servers(self.away.see(running.backends, restoring))
+        self.notes.end_lifted(running, restoring)
 
     def end_unnoted(self) -> None:
         """Give up the away servers whose notes have ended. What HAProxy still shows of them is no override."""

@@ -104,6 +104,13 @@ async def test_hour_begins_with_a_state_that_comes_after_the_failure(fleet):
     assert fleet.state() is None
 
 
+async def test_member_that_is_enabled_just_before_it_leaves_loses_its_server(fleet):
+    await fleet.set("maint")
+    await fleet.set("ready", seconds=0.0)
+    await fleet.gossip(status="left")
+    assert fleet.state() is None
+
+
 async def test_member_without_a_state_loses_its_server(fleet):
     await fleet.gossip(status="left")
     assert fleet.state() is None
