@@ -501,12 +501,15 @@ class Balancer:
         web.agent.wait()  # the leave takes longer than the removal; an agent that is killed meanwhile counts as failed
 
     def _is_gone(self, web: WebNode) -> bool:
-        """True if HAProxy has no such server; if gossip has lost the leave, repeat it as an operator would."""
+        """True if HAProxy has no such server; repeat a lost leave, and end a manual state, as an operator would."""
         if web.name not in self.running_names():
             return True
         process = web.agent.process
         if process is not None and process.poll() is not None:
             self.agent.command("force-leave", web.name)
+            notes = self.daemon.status().get("manual_notes", ())
+            if any(note["server"] == web.name and note.get("in_haproxy") for note in notes):
+                self.daemon.command("ready", "--local", web.name)
         return False
 
     def wait_old_workers(self) -> None:

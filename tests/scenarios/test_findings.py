@@ -50,7 +50,7 @@ ERRORS = {
 def balancer(tmp_path):
     """Only its files are used."""
     with Balancer(tmp_path) as made:
-        del made.settings["proxy"]["stats_bind"]  # no file here has that listener, which would be a note
+        del made.settings["proxy"]["stats_bind"]  # most files here lack that listener, which would be a note
         made.write_settings()
         yield made
 
@@ -120,7 +120,7 @@ def test_findings_about_settings(balancer, tmp_path):
     balancer.write_settings(
         {
             "services": [first, second],
-            "proxy": {"retries": 2, "retry": "safe"},
+            "proxy": {"retries": 2, "retry": "safe", "stats_bind": f"{balancer.address}:1936"},
             "policy": {"networks": []},
             "tls": {"certificates": str(certificates), "bind": f"{balancer.address}:8443"},
             "notify": {"urls": ["ntfy://127.0.0.1:1"]},
