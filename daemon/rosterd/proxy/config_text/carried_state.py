@@ -286,12 +286,16 @@ def _tracked_by(key: ServerKey, new: Configuration) -> ServerKey | None:
     return (backend or key[0], name) if name else None
 
 
+_MIN_RAMP_AGE_S = 2
+"""HAProxy dates a row by one clock and judges it by another. It ends a ramp that seems to begin in the future."""
+
+
 def _ramp_row(server: _Server, warm: Container[ServerKey] | None) -> StateRow | None:
     """Return the row by which a `slowstart` goes on. HAProxy ends it all the same for a line with `rise 1`."""
     shown = server.shown
     if warm is None or server.key in warm or not shown.is_ramping or not server.line.options.check:
         return None
-    return StateRow(*server.key, server.endpoint.port, OpState.STARTING, age_s=shown.age_s)
+    return StateRow(*server.key, server.endpoint.port, OpState.STARTING, age_s=max(shown.age_s, _MIN_RAMP_AGE_S))
 
 
 # --- manual states ------------------------------------------------------------------------------------------------
