@@ -59,7 +59,7 @@ def spans(cell):
 def settings(tree):
     """Up to 0.10.0, the page has a column of variables. Later ones state the rule for their names."""
     page = reference(tree, "settings.md")
-    has_rule = "`ROSTERD_SECTION__KEY`" in page.read_text(encoding="utf-8")
+    has_rule = not re.search(r"(?im)^\| key .*variable \|$", page.read_text(encoding="utf-8"))
     for section, cells in rows(page):
         key = f"{section}.{spans(cells[0])[0]}"
         yield f"setting {key}"
