@@ -22,9 +22,9 @@ def test_images_of_a_dockerfile(dockerfile, images):
 @pytest.mark.parametrize(
     ("line", "options", "is_needed"),
     [
-        ("RUN pip install --no-cache-dir nothing && echo $((1 << 2))", {}, False),
+        ("RUN make --no-print-directory nothing && echo $((1 << 2))", {}, False),
         ("COPY --from=base --chown=app a b", {}, False),
-        ("RUN \\\n  --mount=type=cache,target=/root/.cache pip install", {}, True),
+        ("RUN \\\n  --mount=type=cache,target=/root/.cache make", {}, True),
         ("COPY --from=base --chmod=755 a b", {}, True),
         ("RUN <<END", {}, True),
         ("FROM --platform=$BUILDPLATFORM golang", {}, True),
