@@ -175,7 +175,7 @@ def test_written_off_machines_outlive_an_upgrade_and_a_rollback(tmp_path, commit
 
 @since_0_10
 @pytest.mark.stored_data
-def test_manual_states_of_ports_and_the_time_of_a_return_open_whole(tmp_path, commit):
+async def test_manual_states_of_ports_and_the_time_of_a_return_open_whole(tmp_path, commit):
     file = Path(shutil.copy(FROZEN / commit / "manual-states-of-ports.json", tmp_path / "manual-states.json"))
     before = json.loads(file.read_bytes())
     StoredNotes(tmp_path, notes := ManualNotes(), StateWriters())
@@ -186,12 +186,9 @@ def test_manual_states_of_ports_and_the_time_of_a_return_open_whole(tmp_path, co
     }
     file.unlink()
 
-    async def store_anew():
-        StoredNotes(tmp_path, other := ManualNotes(), writers := StateWriters())
-        other.restore(notes.all)
-        await writers.retry()
-
-    asyncio.run(store_anew())
+    StoredNotes(tmp_path, other := ManualNotes(), writers := StateWriters())
+    other.restore(notes.all)
+    await writers.retry()
     assert lost_in(json.loads(file.read_bytes()), before) == []
 
 

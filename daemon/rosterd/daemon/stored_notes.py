@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Mapping
+from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, Final
@@ -32,9 +34,14 @@ class StoredNotes:
 
     def __init__(self, state_dir: Path, notes: ManualNotes, writers: StateWriters) -> None:
         self._file = StoredJson(state_dir / FILE, _contents_of)
-        writer = writers.add(self._file.path, self._write, self._log_failure)
-        notes.restore(*writer.load(self._file.read, notes.lasting))
-        notes.on_change = lambda: writer.save_soon(notes.lasting)
+        self._notes = notes
+        self._writer = writers.add(self._file.path, self._write, self._log_failure)
+        notes.restore(*self._writer.load(self._file.read, notes.lasting))
+        # Beside many servers, the steps that change the notes run in a thread.
+        notes.on_change = partial(asyncio.get_running_loop().call_soon_threadsafe, self._save)
+
+    def _save(self) -> None:
+        self._writer.save_soon(self._notes.lasting)
 
     def _write(self, lasting: Lasting) -> None:
         rows = [

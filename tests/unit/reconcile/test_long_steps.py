@@ -6,6 +6,8 @@ import asyncio
 import sys
 import threading
 from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import FrameType
@@ -15,8 +17,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import rosterd
-from rosterd.model import MemberRecord
+from rosterd.daemon.stored_notes import StoredNotes
+from rosterd.model import AdminState, MemberRecord
+from rosterd.reconcile.manual_notes import ManualNotes
 from rosterd.system.event_loop import MAX_AT_ONCE, LongSteps
+from rosterd.system.state_writer import StateWriters
 from testbed.members import clusters, record
 from tests.simulation.direct_socket import directly
 from tests.support.loop import SETTINGS, Loop, ScriptedRenderer, blueprint, loop_beside_haproxy
@@ -77,6 +82,21 @@ async def results_of(replies: Sequence[Sequence[MemberRecord]], steps: LongSteps
 def test_turns_have_the_same_results_with_and_without_threads(replies: list[list[MemberRecord]]) -> None:
     at_once = asyncio.run(results_of(replies, LongSteps()))
     assert asyncio.run(results_of(replies, AlwaysApart())) == at_once
+
+
+async def test_manual_states_are_stored_although_a_thread_changes_them(tmp_path):
+    async with loop_beside_haproxy(tmp_path) as other:
+        loop = Loop(tmp_path, other.haproxy, SETTINGS, BLUEPRINT, steps=AlwaysApart())
+        StoredNotes(tmp_path, loop.reconciler.haproxy.manual.notes, loop.writers)
+        loop.members(record("web1"), record("web2", "10.0.0.2"))
+        await loop.turns(3)
+        for act in partial(loop.haproxy.execute, "set server nodes/web1 state maint"), loop.haproxy.restart:
+            act()
+            await loop.turns(3)
+            await loop.writers.retry()
+        noted = loop.reconciler.haproxy.manual.notes.all["nodes", "web1"]
+    StoredNotes(tmp_path, stored := ManualNotes(), StateWriters())
+    assert stored.all == {("nodes", "web1"): replace(noted, state=AdminState.MAINT, is_pending=True)}
 
 
 class RendererApart(ScriptedRenderer):

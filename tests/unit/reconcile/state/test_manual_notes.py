@@ -189,14 +189,14 @@ def test_state_outlasts_a_return_only_if_its_member_was_gone(meanwhile, state, h
     assert bool(notes.returned(SERVED)) is has_returned
 
 
-def test_damaged_file_is_logged(tmp_path):
+async def test_damaged_file_is_logged(tmp_path):
     (tmp_path / FILE).write_text('{"version": 1, "servers": [{"server": "web1", "state": "up"}]}')
     with capture_logs() as logs:
         StoredNotes(tmp_path, ManualNotes(), StateWriters())
     assert [line["event"] for line in logs] == ["manual_states.backup_failed"]
 
 
-def test_port_that_an_older_release_has_stored_in_the_name_is_read(tmp_path):
+async def test_port_that_an_older_release_has_stored_in_the_name_is_read(tmp_path):
     row = '{"service": "nodes", "server": "web1:3002", "node": "web1:3002", "address": "10.0.0.1", "state": "drain"}'
     (tmp_path / FILE).write_text(f'{{"version": 1, "servers": [{row}]}}')
     StoredNotes(tmp_path, notes := ManualNotes(), StateWriters())
