@@ -351,7 +351,7 @@ def documents() -> Mapping[Path, Callable[[], str]]:
         DOCS / "man" / "rosterctl.1": ctl_man_page,
         HELP: partial(guide_page, DOCS / "guide" / "troubleshooting.md"),
         TREE / "daemon" / "rosterd" / "admin" / "openapi.json": openapi.text,
-        TREE / "daemon" / "rosterd_node" / "setting_tags.py": setting_tags,
+        TREE / "daemon" / "rosterd_node" / "shared" / "setting_tags.py": setting_tags,
         **{DOCS / name: partial(_with_parts, DOCS / name, parts) for name, parts in _PARTS.items()},
     }
 

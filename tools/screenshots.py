@@ -25,7 +25,7 @@ from rich.text import Text
 
 from rosterd.cli.queries import AdminAddress
 from rosterd.cli.top import LastAnswer, picture, refresh, text_of
-from rosterd_node.setups import BY_ROSTERCTL
+from rosterd_node.shared.setups import BY_ROSTERCTL
 from testbed.balancer import Balancer, WebNode
 from testbed.browser import Browser, Look, browser
 

@@ -35,8 +35,8 @@ from rosterd.settings import PolicySettings, ServiceSettings, TlsSettings
 from rosterd.settings.schema import PendingRestart, effective_check
 from rosterd.system.mounts import StaleMount
 from rosterd.weights.effective import Weights
-from rosterd_node.endpoints import port_of
 from rosterd_node.hosts.listing import TARGET
+from rosterd_node.shared.endpoints import port_of
 
 
 def min_serving(service: ServiceSettings) -> int:

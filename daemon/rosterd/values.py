@@ -18,8 +18,8 @@ from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Fie
 from rosterd.model import Endpoint
 from rosterd.model.seed import parse_seed
 from rosterd.paths import UNIX_PREFIX
-from rosterd_node.route_syntax import WILDCARD, check_host_length, host_name
-from rosterd_node.tags import plain_name
+from rosterd_node.shared.route_syntax import WILDCARD, check_host_length, host_name
+from rosterd_node.shared.tags import plain_name
 
 
 class Section(BaseModel):

@@ -31,9 +31,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rosterd_node.declaration import is_list
-from rosterd_node.endpoints import HIGHEST_PORT, is_address, port_of
-from rosterd_node.tags import BALANCER, KEY, KEY_RULE, TagError, misread, plain_name
+from rosterd_node.shared.declaration import is_list
+from rosterd_node.shared.endpoints import HIGHEST_PORT, is_address, port_of
+from rosterd_node.shared.tags import BALANCER, KEY, KEY_RULE, TagError, misread, plain_name
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

@@ -25,9 +25,9 @@ from rosterd_node.membership import (
     SettingsFileError,
     seeds_of,
 )
+from rosterd_node.shared.tags import BALANCER, PORT_COUNT, TagError, parse_tags
+from rosterd_node.shared.verdicts import NO_BALANCER, NO_SERVICE, not_back, printable
 from rosterd_node.state_handler import SERVICE
-from rosterd_node.tags import BALANCER, PORT_COUNT, TagError, parse_tags
-from rosterd_node.verdicts import NO_BALANCER, NO_SERVICE, not_back, printable
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

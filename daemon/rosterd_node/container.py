@@ -185,7 +185,7 @@ def disable_stored_servers(state: Path, ports: range | None = None) -> None:
         if not path.is_file():
             continue
         # The image `node` runs this file without its package, and has no stored configuration.
-        from rosterd_node.stored_servers import with_servers_disabled  # noqa: PLC0415
+        from rosterd_node.shared.stored_servers import with_servers_disabled  # noqa: PLC0415
 
         stored = path.read_text(encoding="utf-8", errors="surrogateescape")
         if (text := with_servers_disabled(stored, ports)) == stored:

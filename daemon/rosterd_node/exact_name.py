@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from typing import NamedTuple
 
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 QUERY = "rosterd-name"
 """Asks a balancer which member has the Serf name in the payload."""

@@ -16,7 +16,7 @@ import time
 from dataclasses import dataclass, field
 from typing import IO
 
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 PREFIX = "rosterd1."
 """The digit is the version of the format."""

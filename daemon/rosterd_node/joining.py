@@ -21,10 +21,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from rosterd_node import declaration, exact_name, machine, own_state, port_range, renaming
+from rosterd_node import exact_name, machine, own_state, port_range, renaming
 from rosterd_node.agent_settings import GOSSIP_PORT, AgentSettingsError, read_settings
 from rosterd_node.console import NotDoneError, say, wait, warn
-from rosterd_node.endpoints import join_endpoint, split_endpoint
 from rosterd_node.join_token import Token, read
 from rosterd_node.local_agent import AgentError, tags_after
 from rosterd_node.machine import DEBIAN_UNIT, UNIT, read_own
@@ -38,8 +37,10 @@ from rosterd_node.membership import (
     variables_of,
 )
 from rosterd_node.own_address import is_found_by_serf, is_private, outer_addresses, own_address
-from rosterd_node.tags import LISTS, PORT_COUNT, parse_key, parse_tags, require_room
-from rosterd_node.verdicts import NO_SERVICE, Verdict, has_no_service, not_back
+from rosterd_node.shared import declaration
+from rosterd_node.shared.endpoints import join_endpoint, split_endpoint
+from rosterd_node.shared.tags import LISTS, PORT_COUNT, parse_key, parse_tags, require_room
+from rosterd_node.shared.verdicts import NO_SERVICE, Verdict, has_no_service, not_back
 
 STATS_PORT = 1936
 KEY_BYTES = 32

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rosterd_node import exact_name
-from rosterd_node.tags import BALANCER
+from rosterd_node.shared.tags import BALANCER
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from rosterd_node import advice
 from rosterd_node.handover import MASTER_SOCKET, OUTGOING, RETIRED, is_locked
-from rosterd_node.setups import Setup, in_use
+from rosterd_node.shared import advice
+from rosterd_node.shared.setups import Setup, in_use
 
 if TYPE_CHECKING:
     from pathlib import Path

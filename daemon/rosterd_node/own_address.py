@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rosterd_node.agent_settings import GOSSIP_PORT
-from rosterd_node.endpoints import split_endpoint
+from rosterd_node.shared.endpoints import split_endpoint
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

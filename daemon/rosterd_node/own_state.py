@@ -24,9 +24,9 @@ from rosterd_node.membership import (
     File,
     leaving_tags,
 )
-from rosterd_node.node_update import NodeUpdate
-from rosterd_node.tags import TagError
-from rosterd_node.verdicts import Verdict, Waiter, WaitError, has_no_service
+from rosterd_node.shared.node_update import NodeUpdate
+from rosterd_node.shared.tags import TagError
+from rosterd_node.shared.verdicts import Verdict, Waiter, WaitError, has_no_service
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine, Mapping, Sequence

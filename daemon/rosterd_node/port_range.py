@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import argparse
 
-from rosterd_node.endpoints import HIGHEST_PORT, port_of
-from rosterd_node.tags import MAX_PORTS
+from rosterd_node.shared.endpoints import HIGHEST_PORT, port_of
+from rosterd_node.shared.tags import MAX_PORTS
 
 
 def parse(text: str) -> range:

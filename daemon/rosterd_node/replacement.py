@@ -18,9 +18,9 @@ from rosterd_node.agent_settings import keys_of, read_small_file
 from rosterd_node.container import FALSE, STABLE_ADDRESSES
 from rosterd_node.handover import StepError
 from rosterd_node.outgoing import UNKNOWN_ID, find_outgoing
-from rosterd_node.served_backends import served_backends
+from rosterd_node.shared.served_backends import served_backends
+from rosterd_node.shared.tags import BALANCER
 from rosterd_node.stand_in import stand_in
-from rosterd_node.tags import BALANCER
 
 MEMBERS_WITHIN_S = 40.0
 """The agent tries one seed at a time, and each silent one holds it for 10 s."""

@@ -9,8 +9,8 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-from rosterd_node.endpoints import is_address, split_endpoint
 from rosterd_node.files import write_durably
+from rosterd_node.shared.endpoints import is_address, split_endpoint
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -147,7 +147,7 @@ def alerts(tree):
 
 
 def queries(tree):
-    for file in (*tree.glob("daemon/rosterd/serf/**/*.py"), *tree.glob("daemon/rosterd_node/verdicts.py")):
+    for file in (*tree.glob("daemon/rosterd/serf/**/*.py"), *tree.glob("daemon/rosterd_node/**/verdicts.py")):
         yield from (f"query {name}" for name in re.findall(r'= "(rosterd-[a-z-]+)"', file.read_text(encoding="utf-8")))
 
 

@@ -5,7 +5,7 @@ from contextlib import redirect_stdout
 
 import pytest
 
-from rosterd_node.declaration import with_protected_mark
+from rosterd_node.shared.declaration import with_protected_mark
 from testbed.authority import authority
 from tests.compat.releases import FOURTH, PRESENT, ShippedBalancer, since, sparing
 

@@ -7,7 +7,7 @@ import pytest
 from rosterd.releases.script import engines_in
 from rosterd_ctl.remote.deploys import Deploys
 from rosterd_ctl.remote.hosts import Host
-from rosterd_node.deploy_protocol import Cancel, Judging, Report, Request, Verb
+from rosterd_node.shared.deploy_protocol import Cancel, Judging, Report, Request, Verb
 from tests.support import deploying
 from tests.support.deploying import MAX_STEPS, LocalEngine, ask
 

@@ -8,7 +8,7 @@ from http.client import HTTPConnection
 
 import pytest
 
-from rosterd_node.verdicts import QUERY
+from rosterd_node.shared.verdicts import QUERY
 from testbed.balancer import Balancer, throughout
 from testbed.loopback import free_port
 from tests.support.own_file import HEAD, backend

@@ -14,8 +14,8 @@ import pytest
 from rosterd import cli as daemon_cli
 from rosterd_ctl import cli as ctl_cli
 from rosterd_ctl.cli.passthrough import BALANCER_COMMANDS, HOST_COMMANDS
-from rosterd_node import advice
-from rosterd_node.setups import Setup
+from rosterd_node.shared import advice
+from rosterd_node.shared.setups import Setup
 
 TREE = Path(__file__).parents[2]
 SOURCES = {
@@ -75,7 +75,7 @@ def test_messages_take_their_commands_from_the_module_advice() -> None:
 def test_no_message_in_a_container_names_a_command_of_systemd() -> None:
     suspects = {name: source for name, source in SOURCES.items() if OF_SYSTEMD.search(source)}
     naming = {name for name, source in suspects.items() if any(map(OF_SYSTEMD.search, texts_in(source)))}
-    assert naming == {*ONLY_UNDER_SYSTEMD, "rosterd_node/advice.py"}
+    assert naming == {*ONLY_UNDER_SYSTEMD, "rosterd_node/shared/advice.py"}
     for setup in set(Setup) - {Setup.MACHINE}:
         assert [command for command in advised() if OF_SYSTEMD.search(advice.spell(command, setup))] == []
 

@@ -16,7 +16,7 @@ import pytest
 from rosterd.proxy.config_text.add_server import addition
 from rosterd.proxy.config_text.parser import read_contents
 from rosterd.proxy.runtime_api.master import DEFAULTS_SINCE, is_refused_by_add_server
-from rosterd_node.server_keywords import WITH_VALUE
+from rosterd_node.shared.server_keywords import WITH_VALUE
 from testbed.balancer import Balancer
 from testbed.haproxy_process import BINARY, running_haproxy, version_under_test
 from testbed.serf_agent import SerfAgent

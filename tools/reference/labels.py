@@ -3,9 +3,9 @@
 from collections.abc import Collection
 from typing import Final
 
-from rosterd_node import declaration
 from rosterd_node.registrar.findings import KNOWN
 from rosterd_node.registrar.labels import PREFIX
+from rosterd_node.shared import declaration
 from tools.reference.tables import read_meanings, require_same, table
 
 MEANINGS: Final = "labels.toml"

@@ -13,7 +13,7 @@ from rosterd.certificates.acme.schedule import NameStatus, Schedule, State
 from rosterd.certificates.changes import utc_time
 from rosterd.model.member import BalancerState
 from rosterd.report import Report
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 MAX_NAMES: Final = 100
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 if TYPE_CHECKING:
     from rosterd.api import schema

@@ -12,7 +12,7 @@ from rosterd.model import Address, Entry, Member, Status, member_of
 from rosterd.policy.candidates import Ports
 from rosterd.policy.exclusions import ENDPOINT_CONFLICT, LOCAL_PORT, OUTSIDE_NETWORKS, OWN_LISTENER, Exclusion
 from rosterd.report import Report
-from rosterd_node.tags import REGISTRAR
+from rosterd_node.shared.tags import REGISTRAR
 
 SET_INTERFACE: Final = "set Serf's key `interface` on that machine"
 

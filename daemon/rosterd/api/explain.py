@@ -53,8 +53,8 @@ from rosterd.services.unused_tags import UnusedTag
 from rosterd.settings import ServiceSettings, with_assignment
 from rosterd.values import as_clients_send
 from rosterd.weights.effective import Weights
-from rosterd_node import advice
-from rosterd_node.declaration import declares
+from rosterd_node.shared import advice
+from rosterd_node.shared.declaration import declares
 
 _DECLARE = "give it the tag hosts or paths"
 

@@ -12,7 +12,7 @@ from rosterd.services.logins import is_below
 from rosterd.services.resolved_paths import ANYWHERE, is_ambiguous, resolved
 from rosterd.services.routes import Router
 from rosterd.settings import ServiceSettings
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 
 class Effect(NamedTuple):

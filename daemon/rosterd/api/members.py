@@ -18,7 +18,7 @@ from rosterd.model import Entry, Member, MemberRecord, Quarantined, Status
 from rosterd.proxy.runtime_api.responses import read_address
 from rosterd.report import Report
 from rosterd.system.files import MIB, parse_json
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 STATES = (*(status.value for status in Status), QUARANTINED)
 """The values of the parameter `state`."""

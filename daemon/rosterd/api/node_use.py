@@ -39,9 +39,9 @@ from rosterd.proxy.server_use import ServerStat, WorkerUse
 from rosterd.report import Report
 from rosterd.settings import ServiceSettings
 from rosterd_node.outgoing import describe_pause
-from rosterd_node.server_keywords import value_of
-from rosterd_node.sites import further_sites, service_of
-from rosterd_node.tags import is_unhealthy
+from rosterd_node.shared.server_keywords import value_of
+from rosterd_node.shared.sites import further_sites, service_of
+from rosterd_node.shared.tags import is_unhealthy
 
 MAX_SPREAD: Final = 1.5
 """`spread-checks` lengthens the interval between two checks by at most 50 %."""

@@ -13,7 +13,7 @@ from rosterd.api import schema
 from rosterd.members.table import Table
 from rosterd.model import ServerKey, Status, members_of
 from rosterd.model.layered import changed_keys, with_changes
-from rosterd_node.server_keywords import value_of
+from rosterd_node.shared.server_keywords import value_of
 
 MAX_LISTED: Final = 20
 

@@ -6,10 +6,10 @@ from rosterd.members.hosts import REMOVED, WHY_RETIRED
 from rosterd.members.table import Table
 from rosterd.model import Entry, Member, Quarantined, Status
 from rosterd.model.member import MissingNode
-from rosterd_node import advice
 from rosterd_node.hosts.listing import COMPOSE, HOST, PORTS, RETIRED, TARGET
-from rosterd_node.setups import Setup, in_use
-from rosterd_node.tags import PORT_SOURCE, REGISTRAR, is_unhealthy
+from rosterd_node.shared import advice
+from rosterd_node.shared.setups import Setup, in_use
+from rosterd_node.shared.tags import PORT_SOURCE, REGISTRAR, is_unhealthy
 
 UNHEALTHY = "Docker calls its container unhealthy"
 UNHEALTHY_REMEDY = f"`{advice.HEALTH_LOG}` should show why its HEALTHCHECK fails; it returns once that passes"

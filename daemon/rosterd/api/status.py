@@ -65,8 +65,8 @@ from rosterd.services.claims import REMEMBER_S
 from rosterd.services.routes import default_service
 from rosterd.settings import ServiceSettings
 from rosterd.weights.effective import Effective, Weights
-from rosterd_node.endpoints import join_endpoint
 from rosterd_node.hosts.listing import IMAGE, MAX_CONTAINERS, RELEASE
+from rosterd_node.shared.endpoints import join_endpoint
 
 MAX_LINES, MAX_FILES, MAX_HOST_NAMES, MAX_SESSIONS = 100, 100, 20, 10
 """Limits of the lists: changed lines, certificates, names of a certificate, sessions of an old worker."""

@@ -13,7 +13,7 @@ from rosterd.certificates.acme.store import Store
 from rosterd.errors import AcmeError
 from rosterd.settings import load
 from rosterd.system.files import MIB
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 
 def export_key(settings_file: Path | None, *, creates: bool = False) -> int:

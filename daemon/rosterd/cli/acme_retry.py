@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from rosterd.cli.queries import ask_status, signal_daemon
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 
 def retry(settings_file: Path | None) -> int:

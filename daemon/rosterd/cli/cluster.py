@@ -30,8 +30,8 @@ from rosterd.serf.rpc import ask_balancers, members, send_event
 from rosterd.serf.server_use_query import payload_for
 from rosterd.serf.state_change import ChangeTimeouts, change_state
 from rosterd.settings import load_hosts, load_serf
-from rosterd_node.node_update import WorseError
-from rosterd_node.verdicts import CLOSE, LOST, QUERY, SILENT, Verdict, Waiter, WaitError, verdict_in
+from rosterd_node.shared.node_update import WorseError
+from rosterd_node.shared.verdicts import CLOSE, LOST, QUERY, SILENT, Verdict, Waiter, WaitError, verdict_in
 
 if TYPE_CHECKING:
     from rosterd.api import schema

@@ -572,7 +572,7 @@ def deploy_step(
     from rosterd.cli import deploy, deploy_session
     from rosterd.releases.deploy_state import OF_PROJECT, OF_SERVICE, state_in
     from rosterd.releases.script import engines_in, request_in
-    from rosterd_node.deploy_protocol import VERSION
+    from rosterd_node.shared.deploy_protocol import VERSION
 
     if protocol is not None:
         source_of = click.get_current_context().get_parameter_source

@@ -36,8 +36,8 @@ from rosterd.releases.verdict import Verdict
 from rosterd.serf import balancer_query, watch_query
 from rosterd.serf.node_names import Node
 from rosterd.serf.state_change import ChangeTimeouts
-from rosterd_node import verdicts
-from rosterd_node.deploy_protocol import Engines, Request
+from rosterd_node.shared import verdicts
+from rosterd_node.shared.deploy_protocol import Engines, Request
 
 INTERVAL_S: Final = 0.2
 FIRST_INTERVALS_S: Final = (0.03, 0.05, 0.05, 0.1, 0.1)

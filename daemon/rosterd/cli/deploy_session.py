@@ -1,4 +1,4 @@
-"""`rosterd deploy-step --protocol`: the balancer's side of `rosterd_node.deploy_protocol`."""
+"""`rosterd deploy-step --protocol`: the balancer's side of `rosterd_node.shared.deploy_protocol`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from rosterd.errors import SerfError
 from rosterd.escaping import escaped
 from rosterd.releases.deploy import Decision
 from rosterd.releases.deploy_state import OF_PROJECT, answer_for, state_in
-from rosterd_node.deploy_protocol import Answer, Cancel, Message, Progress, Renew, Report, line_of, message_in
+from rosterd_node.shared.deploy_protocol import Answer, Cancel, Message, Progress, Renew, Report, line_of, message_in
 
 SILENCE_S: Final = 300.0
 """The input of a client that is cut off may never end."""

@@ -46,8 +46,8 @@ from rosterd.serf.own_node import own_name
 from rosterd.serf.rpc import ask_balancers
 from rosterd.serf.server_use_query import payload_for
 from rosterd.settings import load_proxy
-from rosterd_node import advice
-from rosterd_node.verdicts import SILENT, Verdict, Waiter, WaitError, verdict_in
+from rosterd_node.shared import advice
+from rosterd_node.shared.verdicts import SILENT, Verdict, Waiter, WaitError, verdict_in
 
 if TYPE_CHECKING:
     from rosterd.api import schema

@@ -21,7 +21,7 @@ from rosterd.serf.balancer_query import InvalidPayload
 from rosterd.serf.maintenance_query import NAME, QUERY, Message, Switches, message_in, payload_of
 from rosterd.serf.node_names import Node
 from rosterd.settings import load_serf
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 INTERVAL_S: Final = 0.1
 

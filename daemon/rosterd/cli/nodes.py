@@ -42,8 +42,8 @@ from rosterd.serf.roll_lock import keep_drained
 from rosterd.serf.rpc import members
 from rosterd.serf.state_change import ChangeTimeouts, NotShown, Shown, change_state
 from rosterd.settings import load_serf
-from rosterd_node import advice
-from rosterd_node.node_update import NodeUpdate
+from rosterd_node.shared import advice
+from rosterd_node.shared.node_update import NodeUpdate
 
 
 def refuse_last(

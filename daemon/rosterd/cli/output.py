@@ -21,7 +21,7 @@ from rosterd.api.problems.verdict import verdict_of
 from rosterd.api.wording import BALANCER_TITLES, UNKNOWN, Json, Mood, ServerLine, ServiceLines, balancer_cells, duration
 from rosterd.cli.names import shortened
 from rosterd.escaping import escaped
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 if TYPE_CHECKING:
     from rosterd.api import schema

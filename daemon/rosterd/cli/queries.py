@@ -26,7 +26,7 @@ from rosterd.api.problems.verdict import severity_of
 from rosterd.errors import DaemonUnreachable, RosterdError, SettingsError
 from rosterd.paths import ADMIN_LISTEN, ENV_PREFIX, override_files
 from rosterd.system.files import read_text
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 if TYPE_CHECKING:
     from rosterd.api import schema

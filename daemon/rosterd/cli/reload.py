@@ -12,7 +12,7 @@ from rosterd.cli.queries import ask_status, signal_daemon
 from rosterd.errors import DaemonTooOld, DaemonUnreachable, ReloadFailed
 from rosterd.escaping import escaped
 from rosterd.system.signals import RELOAD, RELOAD_IF_CHANGED
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 if TYPE_CHECKING:
     from rosterd.api import schema

@@ -12,7 +12,7 @@ from rosterd.serf.host_query import QUERY, services_in
 from rosterd.serf.rpc import ask_balancers, members
 from rosterd.settings import SerfSettings
 from rosterd.values import as_clients_send
-from rosterd_node.route_syntax import MAX_HOST_NAME
+from rosterd_node.shared.route_syntax import MAX_HOST_NAME
 
 ANSWER_WITHIN_S: Final = 2.0
 

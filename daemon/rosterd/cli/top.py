@@ -50,7 +50,7 @@ from rosterd.cli.output import (
 from rosterd.cli.queries import AdminAddress, admin_of
 from rosterd.errors import DaemonUnreachable
 from rosterd.escaping import escaped
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 if TYPE_CHECKING:
     from rosterd.api import schema

@@ -18,8 +18,8 @@ from rosterd.services.keys import listed
 from rosterd.services.routes import DEFAULT, Route, Router, enclosing_hosts
 from rosterd.settings import ServiceSettings, Settings
 from rosterd_node.hosts.listing import TARGET
-from rosterd_node.sites import tags_in
-from rosterd_node.tags import PORT_SOURCE
+from rosterd_node.shared.sites import tags_in
+from rosterd_node.shared.tags import PORT_SOURCE
 
 MAX_NAMES = 5
 

@@ -44,7 +44,7 @@ from rosterd.services.steering import NO_STEERING, Steering
 from rosterd.services.table import ServiceTable, Source
 from rosterd.settings import ServiceSettings, Settings, earlier_stops, max_hard_stop_s
 from rosterd.settings.schema import effective_service
-from rosterd_node.server_keywords import value_of
+from rosterd_node.shared.server_keywords import value_of
 
 JOINT = "-"
 """The separator of the two digests in a structure: that of the revision, and that of the configuration's frame."""

@@ -32,7 +32,7 @@ from rosterd.proxy.config_text.diagnostics import template_line
 from rosterd.proxy.config_text.parser import ParsedSection, Section, sections_of
 from rosterd.proxy.runtime_api.responses import Recent
 from rosterd.settings import ProxySettings, ServiceSettings, TlsSettings
-from rosterd_node.server_keywords import is_disabled, values_of
+from rosterd_node.shared.server_keywords import is_disabled, values_of
 
 MAX_RULES_SHOWN = 10
 

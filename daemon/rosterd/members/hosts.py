@@ -23,11 +23,11 @@ from typing import Final
 from rosterd.members.validation import NAME, parse_member
 from rosterd.model import Address, Member, MemberRecord
 from rosterd.model.member import HostProblem
-from rosterd_node.endpoints import port_of
 from rosterd_node.hosts import listing, twins
 from rosterd_node.hosts.listing import RETIRED, Listing, Problem
 from rosterd_node.hosts.twins import Admission
-from rosterd_node.tags import CONTAINER, REGISTRAR
+from rosterd_node.shared.endpoints import port_of
+from rosterd_node.shared.tags import CONTAINER, REGISTRAR
 
 MAX_HOSTS: Final = 256
 MAX_DEPARTED: Final = 50

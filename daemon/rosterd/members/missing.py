@@ -21,7 +21,7 @@ from rosterd.members.validation import parse_member
 from rosterd.model import Endpoint, Member, MemberRecord, Snapshot
 from rosterd.model.member import MissingNode
 from rosterd_node.hosts.listing import HOST
-from rosterd_node.tags import REGISTRAR
+from rosterd_node.shared.tags import REGISTRAR
 
 DAY_S: Final = 86_400.0
 REMEMBERED_S: Final = 400 * DAY_S

@@ -21,9 +21,9 @@ from typing import Final, Protocol
 from rosterd.escaping import SHOWN_LENGTH, printable, shown_name
 from rosterd.model import Address, AdminState, Member, MemberRecord, Quarantined, ServiceTags, Status
 from rosterd.model.server import NO_TAGS
-from rosterd_node.endpoints import HIGHEST_PORT
-from rosterd_node.sites import implied_tags
-from rosterd_node.tags import PORT_COUNT, REGISTRAR, VALUE, VALUE_RULE, canonical, expected, is_unhealthy
+from rosterd_node.shared.endpoints import HIGHEST_PORT
+from rosterd_node.shared.sites import implied_tags
+from rosterd_node.shared.tags import PORT_COUNT, REGISTRAR, VALUE, VALUE_RULE, canonical, expected, is_unhealthy
 
 # --- addresses ---------------------------------------------------------------------------------------------------
 

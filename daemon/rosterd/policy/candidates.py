@@ -28,8 +28,8 @@ from rosterd.model.layered import between_common_ends, with_changes
 from rosterd.policy.hold import Held, HoldRules
 from rosterd.policy.inputs import PolicyInput
 from rosterd.settings import ServiceSettings
-from rosterd_node.endpoints import HIGHEST_PORT
 from rosterd_node.hosts.listing import RETIRED
+from rosterd_node.shared.endpoints import HIGHEST_PORT
 
 # --- ports -------------------------------------------------------------------------------------------------------
 

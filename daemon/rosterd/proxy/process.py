@@ -20,7 +20,7 @@ from typing import TypeVar
 import psutil
 
 from rosterd.proxy.runtime_api.master import parse_messages
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 _PROC = Path("/proc")
 _CREDENTIALS = struct.Struct("3i")

@@ -17,10 +17,10 @@ from rosterd.services.permits import options_of
 from rosterd.services.protections import Protection
 from rosterd.services.routes import Route
 from rosterd.system.stored_json import StoredJson
-from rosterd_node.declaration import OPTIONS, parse
-from rosterd_node.route_syntax import host_name, one_literal_prefix, path_prefix
-from rosterd_node.setting_tags import LIST_TAGS, SETTING_TAGS
-from rosterd_node.tags import plain_name
+from rosterd_node.shared.declaration import OPTIONS, parse
+from rosterd_node.shared.route_syntax import host_name, one_literal_prefix, path_prefix
+from rosterd_node.shared.setting_tags import LIST_TAGS, SETTING_TAGS
+from rosterd_node.shared.tags import plain_name
 
 NAME: Final = "declared-services.json"
 

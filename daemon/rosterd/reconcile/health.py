@@ -31,8 +31,8 @@ from rosterd.model import (
 from rosterd.model.backend_facts import TCP_CHECK, BackendFacts
 from rosterd.model.layered import changed_keys, with_changes
 from rosterd.model.running import CheckFailure
-from rosterd_node.server_keywords import is_on, keywords_of, value_of
-from rosterd_node.tags import REGISTRAR
+from rosterd_node.shared.server_keywords import is_on, keywords_of, value_of
+from rosterd_node.shared.tags import REGISTRAR
 
 NOTHING: Final[Mapping[str, RunningServer]] = {}
 

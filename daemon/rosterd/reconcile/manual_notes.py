@@ -17,7 +17,7 @@ from rosterd.policy import ServersByBackend
 from rosterd.policy.candidates import Ports, wanted_names
 from rosterd.reconcile.away_servers import Absence, AwayServers
 from rosterd.settings import Settings
-from rosterd_node.tags import MAX_PORTS
+from rosterd_node.shared.tags import MAX_PORTS
 
 MAX_AWAY: Final = 1000
 """Maximum number of notes for members without a server. Beyond it, the oldest ones end."""

@@ -39,8 +39,8 @@ from rosterd.services.servers import static_name
 from rosterd.settings import PolicySettings
 from rosterd.values import STORED
 from rosterd_node.hosts.listing import HOST, RETIRED
-from rosterd_node.sites import names_in
-from rosterd_node.tags import HEALTH, NUMBER, PORT_COUNT, REGISTRAR, is_unhealthy
+from rosterd_node.shared.sites import names_in
+from rosterd_node.shared.tags import HEALTH, NUMBER, PORT_COUNT, REGISTRAR, is_unhealthy
 
 HARMLESS_OF_SERVICE: Final = marked(DivisibleService, PUBLIC)
 

@@ -25,7 +25,7 @@ from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.recording.frames import Frame, FrameEncoder, Json, State, TimedDecision, advanced, json_of, whole
 from rosterd.services.table import ServiceTable
 from rosterd.system.files import MIB, parse_json, read_lines
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 log = structlog.get_logger(__name__)
 

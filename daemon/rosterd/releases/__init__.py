@@ -13,6 +13,6 @@ apart, since they answer different questions:
 `deploy` is the state machine of a site's deploy, and of a deploy in place, which judges a site whose workers are
 replaced. It reads `containers`, and each balancer's `standing` by the `deploy_query`.
 `switch` says who gets the requests in each of its phases. The package `steering` feeds all of these.
-Its client keeps the `deploy_state`, and speaks `rosterd_node.deploy_protocol` or the words of the `script`.
+Its client keeps the `deploy_state`, and speaks `rosterd_node.shared.deploy_protocol` or the words of the `script`.
 `startup` limits its wait for containers, and `pause` measures what holding the requests has cost.
 """

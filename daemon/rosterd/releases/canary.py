@@ -19,7 +19,7 @@ from rosterd.model import Member
 from rosterd.model.counters import NOTHING, Sample, total
 from rosterd.releases.comparison import ODDS, Batches, Comparison, Judgement
 from rosterd.services.spec import ServiceSettings
-from rosterd_node.tags import HEALTH, REGISTRAR
+from rosterd_node.shared.tags import HEALTH, REGISTRAR
 
 RECENT: Final = 1000
 """At least so many of the main service's last requests are remembered."""

@@ -8,9 +8,9 @@ from typing import Final
 
 from rosterd.model import Member
 from rosterd.values import as_clients_send
-from rosterd_node import declaration
-from rosterd_node.deploy_protocol import Container
-from rosterd_node.tags import CONTAINER, REGISTRAR
+from rosterd_node.shared import declaration
+from rosterd_node.shared.deploy_protocol import Container
+from rosterd_node.shared.tags import CONTAINER, REGISTRAR
 
 STARTING: Final = "starting"
 UNHEALTHY: Final = "unhealthy"

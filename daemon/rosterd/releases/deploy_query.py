@@ -26,7 +26,7 @@ from rosterd.releases.switch import IDENTITY_LENGTH, MAX_REPLICAS, Phase, Switch
 from rosterd.releases.verdict import Verdict
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
 from rosterd.system.stored_json import OF_DAMAGE
-from rosterd_node.route_syntax import check_path
+from rosterd_node.shared.route_syntax import check_path
 
 QUERY: Final = "rosterd-deploy"
 TRY: Final = "rosterd-try"

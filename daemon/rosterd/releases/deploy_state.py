@@ -17,7 +17,7 @@ from pydantic import TypeAdapter
 from rosterd.releases.deploy import Decision, Deploy, Options, Terms, begin
 from rosterd.releases.deploy_query import MAX_NAME, MAX_OWNER
 from rosterd.releases.switch import MAX_CLOSED, Switch, mark_of
-from rosterd_node.deploy_protocol import Answer, Request
+from rosterd_node.shared.deploy_protocol import Answer, Request
 
 OF_SERVICE: Final = Terms()
 OF_PROJECT: Final = Terms(needs_old=False, awaits_approval=True, hosts_are_named="in x-rosterd.hosts")

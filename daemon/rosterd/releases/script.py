@@ -19,7 +19,7 @@ from urllib.parse import unquote, unquote_plus
 from rosterd.releases.containers import refs_of
 from rosterd.releases.deploy import Decision, Deploy, Ending, Summary
 from rosterd.releases.deploy_state import OF_PROJECT, token_of
-from rosterd_node.deploy_protocol import ID_LENGTH, Container, Engines, Judging, Request, Verb
+from rosterd_node.shared.deploy_protocol import ID_LENGTH, Container, Engines, Judging, Request, Verb
 
 
 def request_in(  # noqa: PLR0913  the options of the command

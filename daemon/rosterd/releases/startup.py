@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from rosterd.releases.containers import STARTING
-from rosterd_node.deploy_protocol import Container
+from rosterd_node.shared.deploy_protocol import Container
 
 ERRING_S: Final = 5.0
 """An app that fails its health check with 500 for this long is broken. A 502 or 503 says that it is not ready yet."""

@@ -25,7 +25,7 @@ from rosterd.model import AdminState, Member, RunningServer, ServerKey
 from rosterd.releases.routes import ID, NO_RESPONSE, is_error
 from rosterd.services.route_map import FALLBACK, PROBE, SWITCH, TRIAL, USES, Entry
 from rosterd.services.steering import NO_STEERING, Steering
-from rosterd_node.tags import REGISTRAR
+from rosterd_node.shared.tags import REGISTRAR
 
 IDENTITY_LENGTH: Final = 4
 MAX_REPLICAS: Final = 64

@@ -33,7 +33,7 @@ from rosterd.members.missing import Machine, still_missing
 from rosterd.serf.node_names import Node, nodes_of
 from rosterd.serf.rpc import record_of, serf_errors
 from rosterd.system.files import decoded, parse_json, read_regular, replace_file
-from rosterd_node import advice
+from rosterd_node.shared import advice
 from serf_rpc import Agent, AgentUnreachable, KeyReport, KeysRefused, QueryAck, connect
 
 KEY_BYTES: Final = 32

@@ -20,7 +20,7 @@ node is out of the traffic. The response to both is a JSON object:
 | `error` | instead of all others: why the balancer does not know |
 | `prepared` | true beside `error` if it will not know before `rosterd init --swap` |
 
-`rosterd_node/verdicts.py` reads the responses, and adds them up.
+`rosterd_node/shared/verdicts.py` reads the responses, and adds them up.
 
 Release 0.1.0 responds with `serves` and `sessions` alone, and ignores `rosterd-close`. There a node is idle if it has
 neither, and back if it serves.
@@ -39,7 +39,7 @@ from typing import Final
 from rosterd.members.validation import NAME
 from rosterd.model.member import ServerUse
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
-from rosterd_node.verdicts import CLOSE, QUERY
+from rosterd_node.shared.verdicts import CLOSE, QUERY
 
 __all__ = ["CLOSE", "QUERY", "answer_of", "asked_in", "before_swap", "payload_for", "refusal_of"]
 

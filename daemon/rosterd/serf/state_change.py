@@ -35,7 +35,7 @@ from rosterd.serf.node_names import Node, find, nodes_of
 from rosterd.serf.rpc import CALLER_DECIDES, join, record_of, records_with_containers, serf_errors
 from rosterd.serf.stored_lists import read_lists
 from rosterd.serf.subscription import agent_at
-from rosterd_node import advice
+from rosterd_node.shared import advice
 from serf_rpc import SerfRpcError, connect
 from serf_rpc import requests as rpc
 from serf_rpc.messages import Accepted, Members, Message, QueryEnded

@@ -21,7 +21,7 @@ from rosterd.services.keys import SINGULAR, marked, tag_keys
 from rosterd.services.routes import Route
 from rosterd.services.spec import OF_REQUEST, MatchText, ServiceSettings, SourceName
 from rosterd.values import HostName, PositiveSeconds
-from rosterd_node.sites import match_of, names_in
+from rosterd_node.shared.sites import match_of, names_in
 
 ANY_HOST: Final = "*"
 

@@ -32,9 +32,9 @@ from rosterd.services.protections import NO_PROTECTION, Protection
 from rosterd.services.routes import Route
 from rosterd.services.table import Refusal, ServiceError, Source
 from rosterd.values import as_clients_send
-from rosterd_node import advice
-from rosterd_node.declaration import DeclarationError, parse
-from rosterd_node.sites import names_in, tags_by_site
+from rosterd_node.shared import advice
+from rosterd_node.shared.declaration import DeclarationError, parse
+from rosterd_node.shared.sites import names_in, tags_by_site
 
 REMEMBER_S: Final = 86_400.0
 

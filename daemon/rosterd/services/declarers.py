@@ -17,9 +17,9 @@ from rosterd.services.permits import Permits
 from rosterd.services.routes import Route
 from rosterd.services.table import Refusal
 from rosterd.values import as_clients_send
-from rosterd_node.declaration import Declaration, DeclarationError, parse
 from rosterd_node.hosts.listing import SINCE
-from rosterd_node.sites import declares, further_sites, names_in, service_of
+from rosterd_node.shared.declaration import Declaration, DeclarationError, parse
+from rosterd_node.shared.sites import declares, further_sites, names_in, service_of
 
 
 @dataclass(frozen=True, slots=True)

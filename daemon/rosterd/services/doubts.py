@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from rosterd.services.spec import ServiceSettings
-from rosterd_node.route_syntax import unresolvable
+from rosterd_node.shared.route_syntax import unresolvable
 
 
 def doubtful_values(services: Iterable[ServiceSettings], grace_s: float = 0.0) -> Iterator[str]:

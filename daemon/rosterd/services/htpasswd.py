@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 MAX_BCRYPT_COST: Final = 6
 """Cost 5, the default of `htpasswd -B`, takes 2 ms; each further step doubles that."""

@@ -15,7 +15,7 @@ from typing import Final
 
 from pydantic import BaseModel
 
-from rosterd_node.tags import quoted, switch
+from rosterd_node.shared.tags import quoted, switch
 
 
 class Duty(Enum):

@@ -13,8 +13,8 @@ from pydantic import AfterValidator, Field, ValidationInfo
 from rosterd.services.keys import HONOURED, REQUIRED, RULE
 from rosterd.services.rules import only_http
 from rosterd.values import Section
-from rosterd_node.route_syntax import MAX_PATH_PREFIX, check_path, one_literal_prefix, path_prefix
-from rosterd_node.tags import plain_name
+from rosterd_node.shared.route_syntax import MAX_PATH_PREFIX, check_path, one_literal_prefix, path_prefix
+from rosterd_node.shared.tags import plain_name
 
 T = TypeVar("T")
 

@@ -20,7 +20,7 @@ from rosterd.services.permits import Permits, Request
 from rosterd.services.routes import Route
 from rosterd.services.spec import ServiceSettings
 from rosterd.services.table import ServiceTable
-from rosterd_node.tags import NAME
+from rosterd_node.shared.tags import NAME
 
 _MAX_ROLE: Final = 38
 _MAX_HOST: Final = 16

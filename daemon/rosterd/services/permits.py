@@ -21,7 +21,7 @@ from rosterd.services.routes import DEFAULT, Fences, Route, Router, Unrouted, en
 from rosterd.services.rule_sets import Rulebook
 from rosterd.services.spec import ServiceSettings
 from rosterd.services.table import Refusal
-from rosterd_node.declaration import OPTIONS, PROTECTIONS, Declaration
+from rosterd_node.shared.declaration import OPTIONS, PROTECTIONS, Declaration
 
 MAX_ROUTES: Final = 100
 """Of one declared service."""

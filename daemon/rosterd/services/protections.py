@@ -16,7 +16,7 @@ from rosterd.services.keys import listed
 from rosterd.services.rule_sets import Rulebook, RuleProblem
 from rosterd.services.table import Refusal
 from rosterd.values import Networks
-from rosterd_node.tags import NAME, quoted
+from rosterd_node.shared.tags import NAME, quoted
 
 _NETWORKS: Final = TypeAdapter[Networks](Networks)
 

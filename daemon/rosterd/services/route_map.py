@@ -20,7 +20,7 @@ from rosterd.services.resolved_paths import second_lookup
 from rosterd.services.routes import DEFAULT, Fences, Route, routes_of
 from rosterd.services.rules import rule_set
 from rosterd.services.spec import ServiceSettings
-from rosterd_node.route_syntax import WILDCARD
+from rosterd_node.shared.route_syntax import WILDCARD
 
 USES: Final = "USES."
 RULES: Final = ":RULES"

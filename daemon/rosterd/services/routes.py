@@ -12,7 +12,7 @@ from typing import Literal, NamedTuple, TypeAlias
 
 from rosterd.model.memo import once_for_each
 from rosterd.services.spec import ServiceSettings
-from rosterd_node.route_syntax import DOT_SEGMENT, WILDCARD
+from rosterd_node.shared.route_syntax import DOT_SEGMENT, WILDCARD
 
 Unrouted = Literal["not_found", "first_service"] | None
 

@@ -18,8 +18,8 @@ from rosterd.model.memo import once_for_each
 from rosterd.model.watched_file import WatchedFile
 from rosterd.services.keys import HONOURED, REQUIRED, RULE, SINGULAR, TAG_LIST, TAG_SWITCH, honoured, marked
 from rosterd.values import HostName, Networks
-from rosterd_node.route_syntax import WILDCARD
-from rosterd_node.tags import plain_name
+from rosterd_node.shared.route_syntax import WILDCARD
+from rosterd_node.shared.tags import plain_name
 
 if TYPE_CHECKING:
     from pydantic import BaseModel

@@ -14,7 +14,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo
 
 from rosterd.services.keys import InTag, honoured
 from rosterd.values import PathWord, PlainHostName, PositiveSeconds, Section, split_host_port
-from rosterd_node.tags import plain_name
+from rosterd_node.shared.tags import plain_name
 
 GRPC_CHECK_PATH: Final = "/grpc.health.v1.Health/Check"
 """A gRPC server may reset or ignore a GET, but responds to any call, even one that it does not implement."""

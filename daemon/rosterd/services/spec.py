@@ -35,8 +35,14 @@ from rosterd.values import (
     Word,
     unless_stored,
 )
-from rosterd_node.route_syntax import MAX_PATH_PREFIX, check_host_length, check_path, one_literal_prefix, path_prefix
-from rosterd_node.tags import VALUE, plain_name
+from rosterd_node.shared.route_syntax import (
+    MAX_PATH_PREFIX,
+    check_host_length,
+    check_path,
+    one_literal_prefix,
+    path_prefix,
+)
+from rosterd_node.shared.tags import VALUE, plain_name
 
 ANY_VALUE = VALUE.pattern
 """The values of the tag `prefer`, unless `tags` has another expression for it."""

@@ -18,10 +18,10 @@ from rosterd.model import Entry, Member, Server, ServerKey, Status, members_of
 from rosterd.services.keys import listed
 from rosterd.services.spec import ServiceSettings
 from rosterd.services.table import ServiceError
-from rosterd_node import declaration
 from rosterd_node.hosts.listing import HOST
-from rosterd_node.sites import service_of, split_tag, tags_by_site
-from rosterd_node.tag_names import (
+from rosterd_node.shared import declaration
+from rosterd_node.shared.sites import service_of, split_tag, tags_by_site
+from rosterd_node.shared.tag_names import (
     ALLOW,
     LOGIN,
     LOGIN_WORD,
@@ -36,7 +36,7 @@ from rosterd_node.tag_names import (
     right_label,
     suggests_login,
 )
-from rosterd_node.tags import BALANCER, LISTS, MISSPELT, PORT_COUNT, REGISTRAR, quoted
+from rosterd_node.shared.tags import BALANCER, LISTS, MISSPELT, PORT_COUNT, REGISTRAR, quoted
 
 _OF_MEMBER: Final = ("role", "port", PORT_COUNT, "weight", "state")
 _TAGS: Final = (*_OF_MEMBER, *declaration.TAGS)

@@ -42,7 +42,7 @@ from rosterd.settings.sections import (
     TlsSettings,
 )
 from rosterd.values import bind_endpoints, split_host_port
-from rosterd_node.route_syntax import WILDCARD
+from rosterd_node.shared.route_syntax import WILDCARD
 
 __all__ = [
     "NEEDS_RESTART",

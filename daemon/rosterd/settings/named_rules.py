@@ -11,7 +11,7 @@ from rosterd.services.blocks import ANY_HOST, Block, DeclaredService
 from rosterd.services.routes import Route
 from rosterd.services.rule_sets import Rulebook, RuleProblem, RuleSet, Service
 from rosterd.services.spec import ServiceSettings
-from rosterd_node.tags import plain_name
+from rosterd_node.shared.tags import plain_name
 
 RuleSets = Mapping[Annotated[str, AfterValidator(plain_name)], RuleSet]
 

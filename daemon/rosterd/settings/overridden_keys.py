@@ -19,7 +19,7 @@ from rosterd.errors import SettingsError
 from rosterd.paths import ETC, LOCAL_SETTINGS
 from rosterd.settings.load import overridden, read_sources, variable_of
 from rosterd.settings.schema import Settings
-from rosterd_node.setups import Setup, in_use
+from rosterd_node.shared.setups import Setup, in_use
 
 _SHIPPED_OVERRIDES = frozenset(ETC / name for name in ("compose.toml", "docker-host.toml", "ipv6.toml"))
 

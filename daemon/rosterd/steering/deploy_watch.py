@@ -55,10 +55,10 @@ from rosterd.releases.verdict import Verdict, judge
 from rosterd.services.blocks import DeclaredService
 from rosterd.services.steering import NO_STEERING, Steering
 from rosterd.settings import CheckSettings, ServiceSettings, Settings
-from rosterd_node.route_syntax import check_path
-from rosterd_node.sites import tags_in
-from rosterd_node.tags import CONTAINER
-from rosterd_node.tags import switch as switch_in
+from rosterd_node.shared.route_syntax import check_path
+from rosterd_node.shared.sites import tags_in
+from rosterd_node.shared.tags import CONTAINER
+from rosterd_node.shared.tags import switch as switch_in
 
 JUDGE_FOR_S: Final = 600.0
 """After `rosterd-deploy` has died, the old version's error rate is a measure for this long."""

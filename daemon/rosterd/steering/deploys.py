@@ -28,8 +28,8 @@ from rosterd.steering.deploy_watch import DeployWatch, Scene, containers_in, ser
 from rosterd.steering.error_watch import ErrorWatch
 from rosterd.system.state_writer import StateWriters
 from rosterd.system.stored_json import StoredJson
-from rosterd_node import advice
 from rosterd_node.outgoing import find_outgoing
+from rosterd_node.shared import advice
 
 log = structlog.get_logger(__name__)
 

@@ -18,7 +18,7 @@ import structlog
 
 from rosterd import compat
 from rosterd.system.event_loop import pause
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 log = structlog.get_logger(__name__)
 

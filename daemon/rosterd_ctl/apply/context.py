@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from rosterd_ctl.remote.deploys import Deploys
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import Container
-from rosterd_node.deploy_protocol import Judging
+from rosterd_node.shared.deploy_protocol import Judging
 
 
 @dataclass(slots=True)

@@ -24,8 +24,8 @@ from rosterd_ctl.remote.engine import FAILURES, describe_error, is_lost_connecti
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container
-from rosterd_node import deploy_protocol as protocol
-from rosterd_node.deploy_protocol import Cancel, Command, Engines, Renew, Report, Request, Verb
+from rosterd_node.shared import deploy_protocol as protocol
+from rosterd_node.shared.deploy_protocol import Cancel, Command, Engines, Renew, Report, Request, Verb
 
 RENEW_S: Final = 3.0
 _WAIT_LONGER: Final = "if the app needs longer to start, raise --wait"

@@ -12,9 +12,9 @@ from rosterd_ctl.checks.finding import Finding
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
 from rosterd_ctl.project.model import Kind, Service
-from rosterd_node import declaration
 from rosterd_node.registrar.labels import PREFIX, labels_of, role_of
-from rosterd_node.sites import tags_by_site
+from rosterd_node.shared import declaration
+from rosterd_node.shared.sites import tags_by_site
 
 MAX_ROUTES: Final = 100
 MAX_REPLICAS: Final = 64

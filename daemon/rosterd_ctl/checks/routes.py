@@ -16,8 +16,8 @@ from rosterd_ctl.remote.running import PROJECT, Container, HostState
 from rosterd_node.registrar import admission
 from rosterd_node.registrar.findings import of_labels
 from rosterd_node.registrar.labels import PREFIX
-from rosterd_node.tag_names import protection_in_label
-from rosterd_node.tags import switch
+from rosterd_node.shared.tag_names import protection_in_label
+from rosterd_node.shared.tags import switch
 
 
 def findings(proposal: Proposal) -> Iterator[Finding]:

@@ -18,7 +18,7 @@ from rosterd_ctl.commands.needs import Connects, Needs
 if TYPE_CHECKING:
     from rosterd_ctl.checks.kinds import Check
     from rosterd_ctl.commands.session import Session
-    from rosterd_node.deploy_protocol import Judging
+    from rosterd_node.shared.deploy_protocol import Judging
 
 
 class DeclaredCommand(click.Command):
@@ -71,7 +71,7 @@ def current_session(
                 logins.open(chosen.named_urls(needs), needs_all=needs.connects is Connects.ALL)
 
         from rosterd_ctl.commands.session import Options, open_session
-        from rosterd_node.deploy_protocol import Judging
+        from rosterd_node.shared.deploy_protocol import Judging
 
         options = Options(yes, dry_run, confirmed_name, judging or Judging(), accepted)
         yield stack.enter_context(open_session(needs, chosen, options, logins))

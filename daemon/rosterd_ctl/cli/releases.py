@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 def _checked_paths(_context: click.Context, _option: click.Parameter, paths: Sequence[str]) -> Sequence[str]:
-    from rosterd_node.route_syntax import check_path
+    from rosterd_node.shared.route_syntax import check_path
 
     try:
         return [check_path(each) for each in paths]
@@ -49,7 +49,7 @@ def _release_session(
     **judging: Any,  # noqa: ANN401
 ) -> AbstractContextManager[Session]:
     """Return the session for the values of `_release_options`."""
-    from rosterd_node.deploy_protocol import Judging
+    from rosterd_node.shared.deploy_protocol import Judging
 
     return current_session(needs=own_needs, yes=yes, dry_run=dry_run, judging=Judging(**judging), accepted=accepted)
 

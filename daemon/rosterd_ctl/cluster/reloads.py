@@ -8,7 +8,7 @@ from typing import Final
 
 from rosterd_ctl.remote.hosts import BALANCER, Host
 from rosterd_ctl.waiting import wait_until
-from rosterd_node.setups import BY_ROSTERCTL
+from rosterd_node.shared.setups import BY_ROSTERCTL
 
 UNKNOWN_COMMAND: Final = 2
 """The exit code of `rosterd reload` on a balancer older than 0.7.0."""

@@ -20,7 +20,7 @@ from rosterd_ctl.jobs import open_process, run_process
 from rosterd_ctl.output import write_output
 from rosterd_ctl.remote.engine import Engine, connect
 from rosterd_ctl.remote.hosts import AGENT
-from rosterd_node.setups import BY_ROSTERCTL
+from rosterd_node.shared.setups import BY_ROSTERCTL
 
 SCRIPT: Final = Path(__file__).parent.with_name("rosterd-host")
 

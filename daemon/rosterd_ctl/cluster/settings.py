@@ -25,7 +25,7 @@ from rosterd_ctl.remote.engine import Engine, files_in
 from rosterd_ctl.remote.hosts import BALANCER, Host
 from rosterd_ctl.remote.running import ROOT
 from rosterd_ctl.waiting import wait_until
-from rosterd_node.setups import BY_ROSTERCTL
+from rosterd_node.shared.setups import BY_ROSTERCTL
 
 LOCAL: Final = "rosterd"
 ON_HOST: Final = f"{ROOT}/settings"

@@ -24,7 +24,7 @@ from rosterd_ctl.remote.engine import Engine, connect_local
 from rosterd_ctl.remote.hosts import AGENT, BALANCER, Host, connect_all, find_balancer, member_at
 from rosterd_ctl.remote.logins import Logins
 from rosterd_node.hosts import config
-from rosterd_node.tags import NAME
+from rosterd_node.shared.tags import NAME
 
 _SENT: Final = {BALANCER_IMAGE: "rosterd.invalid/setup:balancer", REGISTRAR_IMAGE: "rosterd.invalid/setup:registrar"}
 """The images get their usual names only on a host's turn, so that a refused setup leaves nothing for `up` to find."""

@@ -16,7 +16,7 @@ from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.jobs import run
 from rosterd_ctl.remote.engine import WITHOUT_PROXY
 from rosterd_ctl.remote.hosts import AGENT, Host
-from rosterd_node.endpoints import split_endpoint
+from rosterd_node.shared.endpoints import split_endpoint
 
 _PRINT_STATUS: Final = (
     "import dataclasses, json; from rosterd_node.hosts.agent_client import status; "

@@ -44,7 +44,7 @@ from rosterd_ctl.state.records import Records
 from rosterd_ctl.state.survey import Survey, retired_on
 from rosterd_ctl.transfer.artifacts import Artifacts
 from rosterd_ctl.waiting import wait_until
-from rosterd_node.deploy_protocol import Judging
+from rosterd_node.shared.deploy_protocol import Judging
 
 FRESH_S: Final = 10.0
 """After a longer build the hosts are read again, since a colleague may have released meanwhile."""

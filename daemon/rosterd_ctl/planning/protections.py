@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from rosterd_node.registrar.labels import PREFIX
-from rosterd_node.tag_names import ALLOW, RULES
+from rosterd_node.shared.tag_names import ALLOW, RULES
 
 
 def lost_protections(before: Mapping[str, str], after: Mapping[str, str]) -> Iterator[str]:

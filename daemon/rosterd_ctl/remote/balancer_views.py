@@ -10,9 +10,9 @@ from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.remote.balancer_advice import with_user_options
 from rosterd_ctl.remote.serving import Server, Serving
 from rosterd_node.hosts.listing import COMPOSE, HOST, LIST_PORT, RETIRED
-from rosterd_node.setting_tags import SETTING_TAGS
-from rosterd_node.sites import declares, split_tag
-from rosterd_node.tags import BALANCER, CONTAINER, is_unhealthy
+from rosterd_node.shared.setting_tags import SETTING_TAGS
+from rosterd_node.shared.sites import declares, split_tag
+from rosterd_node.shared.tags import BALANCER, CONTAINER, is_unhealthy
 
 if TYPE_CHECKING:
     from rosterd.api import schema

@@ -15,7 +15,7 @@ from urllib.parse import quote
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.remote.engine import Engine
 from rosterd_ctl.remote.hosts import BALANCER
-from rosterd_node.deploy_protocol import Answer, Cancel, Command, Engines, Renew, Report, Request, Verb
+from rosterd_node.shared.deploy_protocol import Answer, Cancel, Command, Engines, Renew, Report, Request, Verb
 
 STEP: Final = ("rosterd", "deploy-step")
 WRONG_USAGE: Final = 2

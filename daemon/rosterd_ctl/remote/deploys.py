@@ -1,4 +1,4 @@
-"""The client's side of `rosterd_node.deploy_protocol`."""
+"""The client's side of `rosterd_node.shared.deploy_protocol`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from rosterd_ctl.remote.deploy_words import STEP, NoAnswer, Words
 from rosterd_ctl.remote.engine import FAILURES, TIMEOUT_S, Engine, describe_error, ignore_failure
 from rosterd_ctl.remote.hosts import BALANCER, Host
 from rosterd_ctl.waiting import wait_until
-from rosterd_node.deploy_protocol import (
+from rosterd_node.shared.deploy_protocol import (
     UNKNOWN_VERSION,
     VERSION,
     Answer,

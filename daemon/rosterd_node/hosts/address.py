@@ -13,14 +13,14 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from rosterd_node import advice
-from rosterd_node.endpoints import join_endpoint, split_endpoint
 from rosterd_node.hosts import config, twins
 from rosterd_node.hosts.address_note import AddressNote, last_used, write_note
 from rosterd_node.hosts.gossip import Gossip
 from rosterd_node.json_log import log
 from rosterd_node.own_address import outer_addresses, own_address
 from rosterd_node.serf_agent import is_own
+from rosterd_node.shared import advice
+from rosterd_node.shared.endpoints import join_endpoint, split_endpoint
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence

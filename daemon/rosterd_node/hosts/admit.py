@@ -7,13 +7,13 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from rosterd_node import advice
 from rosterd_node.hosts import config, listing, peer_lists, twins
 from rosterd_node.hosts.address import detect_address, peer_addresses
 from rosterd_node.hosts.address_note import last_used
 from rosterd_node.hosts.config import HostConfig, HostError
 from rosterd_node.hosts.twins import Admission
 from rosterd_node.serf_agent import is_own
+from rosterd_node.shared import advice
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence

@@ -19,8 +19,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rosterd_node import advice, disk, state_handler
-from rosterd_node.endpoints import join_endpoint, split_endpoint
+from rosterd_node import disk, state_handler
 from rosterd_node.hosts import config, firewall, listing, peer_lists, peers, tls, twins
 from rosterd_node.hosts.address import await_address, await_change, stored_peers, temporary_problem
 from rosterd_node.hosts.config import HostConfig, HostError
@@ -31,7 +30,9 @@ from rosterd_node.hosts.list_server import ListServer
 from rosterd_node.hosts.namesakes import Namesakes
 from rosterd_node.json_log import log
 from rosterd_node.serf_agent import LONGEST_SERVICE_WAIT_S, SERVICE_POLL_S
-from rosterd_node.tags import STATES
+from rosterd_node.shared import advice
+from rosterd_node.shared.endpoints import join_endpoint, split_endpoint
+from rosterd_node.shared.tags import STATES
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence

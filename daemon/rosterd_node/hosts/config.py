@@ -7,10 +7,10 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from rosterd_node import advice
 from rosterd_node.agent_settings import keys_of
 from rosterd_node.files import write_durably
 from rosterd_node.hosts import twins
+from rosterd_node.shared import advice
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

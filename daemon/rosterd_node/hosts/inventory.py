@@ -15,7 +15,7 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rosterd_node.hosts.listing import MAX_BYTES_OF_TAGS, MAX_CONTAINERS, PORTS, SINCE, TARGET, port_tags
-from rosterd_node.tags import HEALTH, REGISTRAR, UNHEALTHY
+from rosterd_node.shared.tags import HEALTH, REGISTRAR, UNHEALTHY
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Any
 import docker
 from docker.errors import APIError, DockerException, NotFound
 
-from rosterd_node import advice, healthy, setups
+from rosterd_node import healthy
 from rosterd_node.hosts import config, containers, setup
 from rosterd_node.hosts.address_note import last_used
 from rosterd_node.hosts.config import HostConfig, HostError
@@ -36,6 +36,7 @@ from rosterd_node.hosts.runner import INPUT, Runner
 from rosterd_node.hosts.upgrade import ENGINE_WITHIN_S, NEXT, say
 from rosterd_node.join_token import TokenError
 from rosterd_node.serf_agent import is_own
+from rosterd_node.shared import advice, setups
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -26,8 +26,8 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple, TypeAlias
 
 from rosterd_node.hosts import twins
-from rosterd_node.sites import further_sites
-from rosterd_node.tags import BALANCER, KEY, NAME, NUMBER, quoted
+from rosterd_node.shared.sites import further_sites
+from rosterd_node.shared.tags import BALANCER, KEY, NAME, NUMBER, quoted
 
 Listing: TypeAlias = Mapping[str, Mapping[str, str]]
 """The tags of each container, by the name of its run."""

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rosterd_node.endpoints import split_endpoint
 from rosterd_node.hosts import listing, peers, twins
 from rosterd_node.hosts.twins import Admission
+from rosterd_node.shared.endpoints import split_endpoint
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence

@@ -10,10 +10,10 @@ from __future__ import annotations
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING
 
-from rosterd_node import advice
-from rosterd_node.endpoints import split_endpoint
 from rosterd_node.hosts.listing import HOST as HOST_TAG
 from rosterd_node.hosts.listing import LIST_PORT
+from rosterd_node.shared import advice
+from rosterd_node.shared.endpoints import split_endpoint
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rosterd_node import advice
 from rosterd_node.hosts.listing import LONG_POLL_S
+from rosterd_node.shared import advice
 
 if TYPE_CHECKING:
     from collections.abc import Set as AbstractSet

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 import sys
 
-from rosterd_node import advice
 from rosterd_node.hosts import agent_client, config
+from rosterd_node.shared import advice
 
 EXIT_FAILED = 2
 """`rosterctl` takes 1 for an older image, which lacks this module."""

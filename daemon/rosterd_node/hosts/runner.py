@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any
 
 from docker.errors import APIError, NotFound
 
-from rosterd_node import advice, setups
 from rosterd_node.hosts import containers
 from rosterd_node.hosts.config import HostConfig, HostError
 from rosterd_node.hosts.containers import BALANCER, DEFINITION, Definition
 from rosterd_node.hosts.upgrade import NEXT, RETIRED, UPGRADE, say
+from rosterd_node.shared import advice, setups
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

@@ -13,7 +13,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple, TypeAlias
 
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 ADMISSION = "registrar.admission"
 """The tag of a host's member with the number of its admission. Hosts before 0.7.0 have none, which counts as 0."""

@@ -22,10 +22,11 @@ from typing import TYPE_CHECKING, cast
 import docker
 from docker.errors import APIError, DockerException, NotFound
 
-from rosterd_node import advice, handover
+from rosterd_node import handover
 from rosterd_node.handover import StepError
 from rosterd_node.hosts.containers import BALANCER
 from rosterd_node.lock.restart_policy import set_restart_policy
+from rosterd_node.shared import advice
 
 if TYPE_CHECKING:
     from collections.abc import Callable

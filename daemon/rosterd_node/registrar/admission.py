@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from rosterd_node.hosts import listing
 from rosterd_node.registrar import findings
 from rosterd_node.registrar.labels import PREFIX, LabelError, labels_of, tags_from_labels
-from rosterd_node.tags import CONTAINER, PORT_SOURCE
+from rosterd_node.shared.tags import CONTAINER, PORT_SOURCE
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

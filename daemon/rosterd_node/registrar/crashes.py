@@ -11,10 +11,10 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from rosterd_node import advice
 from rosterd_node.hosts.listing import Problem
 from rosterd_node.registrar.admission import RELEASE_LABEL
 from rosterd_node.registrar.labels import labels_of
+from rosterd_node.shared import advice
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping

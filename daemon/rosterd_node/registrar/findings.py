@@ -7,8 +7,6 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import TYPE_CHECKING
 
-from rosterd_node import advice, declaration
-from rosterd_node.endpoints import split_endpoint
 from rosterd_node.registrar.containers import STARTING
 from rosterd_node.registrar.labels import (
     PREFIX,
@@ -18,16 +16,18 @@ from rosterd_node.registrar.labels import (
     role_of,
     takes_exposed_port,
 )
-from rosterd_node.sites import further_sites, split_tag
-from rosterd_node.tag_names import LOGIN_WORD, is_on, protection_in_label, right_label
-from rosterd_node.tags import LISTS, UNHEALTHY, quoted
+from rosterd_node.shared import advice, declaration
+from rosterd_node.shared.endpoints import split_endpoint
+from rosterd_node.shared.sites import further_sites, split_tag
+from rosterd_node.shared.tag_names import LOGIN_WORD, is_on, protection_in_label, right_label
+from rosterd_node.shared.tags import LISTS, UNHEALTHY, quoted
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
     from rosterd_node.membership import Member
     from rosterd_node.registrar.containers import Container
-    from rosterd_node.verdicts import Verdict
+    from rosterd_node.shared.verdicts import Verdict
 
 KNOWN = ("enable", "role", "port", "weight", "state", "try", "fallback", *declaration.TAGS)
 OF_SITE = ("port", *declaration.TAGS)

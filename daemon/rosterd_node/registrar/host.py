@@ -11,7 +11,6 @@ from dataclasses import dataclass, replace
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
-from rosterd_node import advice
 from rosterd_node.hosts import agent_client, listing
 from rosterd_node.hosts.inventory import Run
 from rosterd_node.json_log import log
@@ -25,7 +24,8 @@ from rosterd_node.registrar.engine import EVENT_FILTERS, Engine
 from rosterd_node.registrar.findings import Finding
 from rosterd_node.registrar.intent import Intent, stopped_roles
 from rosterd_node.registrar.labels import LabelError, labels_of
-from rosterd_node.tags import UNHEALTHY
+from rosterd_node.shared import advice
+from rosterd_node.shared.tags import UNHEALTHY
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -6,10 +6,10 @@ import contextlib
 import re
 from typing import TYPE_CHECKING
 
-from rosterd_node import declaration
-from rosterd_node.sites import further_sites, split_tag
-from rosterd_node.tag_names import is_on, meant, protection_in_label, right_label
-from rosterd_node.tags import (
+from rosterd_node.shared import declaration
+from rosterd_node.shared.sites import further_sites, split_tag
+from rosterd_node.shared.tag_names import is_on, meant, protection_in_label, right_label
+from rosterd_node.shared.tags import (
     CONTAINER,
     HEALTH,
     KEY,

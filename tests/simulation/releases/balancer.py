@@ -16,9 +16,9 @@ from rosterd.releases.standing import HOLD_S, Conflict, Standing, is_superseded
 from rosterd.releases.switch import ON_TRIAL, Phase, Side, Switch, idle_side
 from rosterd.releases.verdict import Verdict
 from rosterd_ctl.remote.running import PROJECT
-from rosterd_node.deploy_protocol import ID_LENGTH, Cancel, Progress, Report, line_of, message_in
 from rosterd_node.hosts.listing import COMPOSE, HOST, LIST_PORT, RETIRED
-from rosterd_node.tags import CONTAINER
+from rosterd_node.shared.deploy_protocol import ID_LENGTH, Cancel, Progress, Report, line_of, message_in
+from rosterd_node.shared.tags import CONTAINER
 from tests.simulation.releases.docker import Behaviour, Container
 
 FIRST_CHECK_S = 1.0

@@ -30,8 +30,8 @@ from rosterd_ctl.remote.images import fingerprint_of
 from rosterd_ctl.remote.running import project_folder
 from rosterd_ctl.state.history import History, newest
 from rosterd_ctl.state.history_format import parse_history
-from rosterd_node.deploy_protocol import Judging
 from rosterd_node.lock.protocol import HISTORY
+from rosterd_node.shared.deploy_protocol import Judging
 from tests.simulation.releases.balancer import Balancer
 from tests.simulation.releases.connection import REGISTRAR, FakeEngine, Link, Machine
 from tests.simulation.releases.docker import Behaviour

@@ -10,10 +10,10 @@ import pytest
 
 from rosterd.api.problems import kinds
 from rosterd.api.problems.verdict import problems_of, verdict_of
-from rosterd_node.advice import spell
 from rosterd_node.hosts import containers
 from rosterd_node.hosts.config import HostConfig
-from rosterd_node.setups import Setup, detect
+from rosterd_node.shared.advice import spell
+from rosterd_node.shared.setups import Setup, detect
 from tests.page.scenes import quiet, service, troubled
 
 TREE = Path(__file__).parents[3]

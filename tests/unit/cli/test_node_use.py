@@ -10,7 +10,7 @@ import pytest
 from rosterd.cli.cluster import AgentAccess, Cluster
 from rosterd.model.member import ServerUse
 from rosterd.serf.server_use_query import answer_of
-from rosterd_node.verdicts import Waiter, WaitError
+from rosterd_node.shared.verdicts import Waiter, WaitError
 from testbed.serf_fake import FakeAgent, FakeMember
 
 IDLE = ServerUse(serves=False, sessions=0)

@@ -10,9 +10,9 @@ import pytest
 from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container, parse_healthcheck
-from rosterd_node.deploy_protocol import Judging
 from rosterd_node.registrar.containers import LIST_NOW
 from rosterd_node.registrar.engine import Engine
+from rosterd_node.shared.deploy_protocol import Judging
 from tests.unit.ctl.socket_tables import IDLE, ON_PORT
 
 SECOND = 10**9

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from rosterd_ctl.cluster import settings
-from rosterd_node import advice, setups
 from rosterd_node.hosts import containers
 from rosterd_node.hosts.config import HostConfig
-from rosterd_node.setups import Setup
+from rosterd_node.shared import advice, setups
+from rosterd_node.shared.setups import Setup
 
 BALANCER = containers.balancer("image", HostConfig("web1", "10.0.0.1", (), "/settings"), has_ipv6=False)
 

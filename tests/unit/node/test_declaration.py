@@ -10,8 +10,8 @@ from pydantic import ValidationError
 
 from rosterd.settings import ServiceSettings
 from rosterd_node.agent_settings import read_settings
-from rosterd_node.declaration import OPTIONS, TAGS, Declaration, DeclarationError, parse
-from rosterd_node.tags import LISTS
+from rosterd_node.shared.declaration import OPTIONS, TAGS, Declaration, DeclarationError, parse
+from rosterd_node.shared.tags import LISTS
 
 PIECES = st.sampled_from(
     [

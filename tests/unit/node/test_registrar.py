@@ -13,7 +13,7 @@ from rosterd_node.registrar.labels import LabelError, tags_of
 from rosterd_node.registrar.sidecars.agents import SetupError, read_keyring
 from rosterd_node.registrar.sidecars.main import network_of
 from rosterd_node.registrar.sidecars.members import by_mark, departed, has_outdated_health, states_of
-from rosterd_node.verdicts import Verdict
+from rosterd_node.shared.verdicts import Verdict
 
 OWN = {"node": "shop-app-1", "registrar": "me/1", "registrar.container": "id"}
 

@@ -15,7 +15,8 @@ def python(*arguments, cwd=TREE):
 
 
 def test_package_needs_only_the_standard_library():
-    modules = [f"rosterd_node.{path.stem}" for path in (TREE / "daemon" / "rosterd_node").glob("[a-z]*.py")]
+    files = (file for room in ("", "shared") for file in (TREE / "daemon" / "rosterd_node" / room).glob("[a-z]*.py"))
+    modules = [".".join(file.relative_to(TREE / "daemon").with_suffix("").parts) for file in files]
     done = python("-c", f"import {', '.join(modules)}", cwd=TREE / "daemon")
     assert (done.returncode, done.stderr) == (0, "")
 

@@ -1,6 +1,6 @@
 """Which backends the check before a replacement protects."""
 
-from rosterd_node.served_backends import served_backends
+from rosterd_node.shared.served_backends import served_backends
 
 
 def test_backend_is_served_by_a_member_or_by_a_port_of_its_range():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rosterd_node.tags import TagError, fitting, parse_tags, require_room
+from rosterd_node.shared.tags import TagError, fitting, parse_tags, require_room
 
 
 @pytest.mark.parametrize(

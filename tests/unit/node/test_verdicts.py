@@ -6,7 +6,7 @@ import pytest
 
 from rosterd.model.member import ServerUse
 from rosterd.serf import server_use_query
-from rosterd_node.verdicts import NO_SERVICE, QUERY, SILENT, Verdict, not_back, not_idle, verdict_in
+from rosterd_node.shared.verdicts import NO_SERVICE, QUERY, SILENT, Verdict, not_back, not_idle, verdict_in
 
 GOOD = Verdict(serves=True, checked_s=3.0, services=1)
 

@@ -32,7 +32,7 @@ from rosterd.releases.standing import LEASE_S, Conflict, Standing, gravest, is_s
 from rosterd.releases.switch import MAX_CLOSED, MAX_REPLICAS, Phase, Side, Switch, idle_side
 from rosterd.releases.verdict import Verdict
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
-from rosterd_node.deploy_protocol import Container, Engines
+from rosterd_node.shared.deploy_protocol import Container, Engines
 from tests.support.seeds import seeds
 
 MAX_STEPS = 2000

@@ -8,7 +8,7 @@ from base64 import urlsafe_b64decode
 import pytest
 
 from rosterd.releases.deploy_state import OF_PROJECT, OF_SERVICE, first_state, state_in, token_of
-from rosterd_node.deploy_protocol import (
+from rosterd_node.shared.deploy_protocol import (
     Answer,
     Cancel,
     Command,

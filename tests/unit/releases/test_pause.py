@@ -13,7 +13,7 @@ from rosterd.releases.evidence import History
 from rosterd.releases.pause import Cost, Pause
 from rosterd.releases.standing import Standing
 from rosterd.releases.switch import Phase, Switch
-from rosterd_node.deploy_protocol import Command, Container, Engines, Verb
+from rosterd_node.shared.deploy_protocol import Command, Container, Engines, Verb
 
 OLD, NEW = Container(0, "old", "app-1"), Container(0, "new", "app-2")
 SWITCH = Switch("id", "shop/app", "holder", "ann", old=frozenset({"old"}), new=frozenset({"new"}), holds_requests=True)

@@ -7,7 +7,7 @@ from rosterd.releases.deploy.undoing import retry_old
 from rosterd.releases.rehearsal import Tried
 from rosterd.releases.standing import Standing
 from rosterd.releases.switch import Phase, Switch
-from rosterd_node.deploy_protocol import Engines
+from rosterd_node.shared.deploy_protocol import Engines
 
 WAIT_S = 60
 SWITCH = Switch("12345678", "shop/front", "12345678", "ann", Phase.DROPPED, is_in_place=True)

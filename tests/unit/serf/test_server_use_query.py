@@ -10,7 +10,7 @@ from rosterd.model.member import ServerUse
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
 from rosterd.serf.responder import MAX_REST_S, SHARE, Budget
 from rosterd.serf.server_use_query import answer_of, asked_in, payload_for, refusal_of
-from rosterd_node.verdicts import Verdict, verdict_in
+from rosterd_node.shared.verdicts import Verdict, verdict_in
 
 
 @pytest.mark.parametrize("services", [(), ("shop",), ("shop", "cache")])

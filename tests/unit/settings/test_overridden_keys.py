@@ -4,7 +4,7 @@ import pytest
 
 from rosterd.settings import overridden_keys as module
 from rosterd.settings.overridden_keys import overridden_keys
-from rosterd_node.setups import Setup
+from rosterd_node.shared.setups import Setup
 from testbed.balancer import HAPROXY_HOME
 
 SHIPPED = HAPROXY_HOME / "rosterd.toml"

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from rosterd.api.problems import kinds
 from rosterd.api.problems.gossip_words import restore_gossip
 from rosterd.api.problems.kinds import Problem
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 if TYPE_CHECKING:
     from rosterd.api import schema

@@ -6,7 +6,7 @@ from dataclasses import KW_ONLY, dataclass, replace
 from enum import IntEnum
 from typing import Final, Literal
 
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 HELP_PAGE: Final = "docs/guide/troubleshooting.md"
 """The daemon serves it as `/help.html`."""

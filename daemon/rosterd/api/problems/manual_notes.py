@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from rosterd.api.problems import kinds
 from rosterd.api.problems.kinds import Problem
 from rosterd.api.server_names import is_renamed_at_each_start, joint_name, machine_in
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 if TYPE_CHECKING:
     from rosterd.api import schema

@@ -12,7 +12,7 @@ from rosterd.api.problems.manual_notes import how_to_end
 from rosterd.api.server_names import by_machine, joint_name
 from rosterd.api.wording import counted, states_in
 from rosterd.escaping import first_few
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 if TYPE_CHECKING:
     from rosterd.api import schema

@@ -18,7 +18,7 @@ from rosterd.certificates.acme.dns_hook import problems_of
 from rosterd.errors import AcmeError, SettingsError
 from rosterd.settings.acme import AcmeSettings
 from rosterd.system.files import MIB, decoded, read_regular, unreadable
-from rosterd_node import advice
+from rosterd_node.shared import advice
 
 _BY_CURVE = {"secp256r1": jwa.ES256, "secp384r1": jwa.ES384}
 _MIN_RSA_BITS = 2048

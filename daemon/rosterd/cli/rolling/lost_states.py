@@ -14,7 +14,7 @@ from rosterd.cli.cluster import Cluster
 from rosterd.errors import SerfError
 from rosterd.model import AdminState
 from rosterd.serf.node_names import Node, nodes_of
-from rosterd_node.verdicts import INTERVAL_S
+from rosterd_node.shared.verdicts import INTERVAL_S
 
 
 class LostStates:

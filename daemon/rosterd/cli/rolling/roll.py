@@ -1,6 +1,6 @@
 """`rosterd roll`: runs a command for each node of a group, while the node is out of the traffic.
 
-Each node, or each few (`at_most`), passes the sequence of `rosterd_node/node_update.py`, with the command as its
+Each node, or each few (`at_most`), passes the sequence of `rosterd_node/shared/node_update.py`, with the command as its
 update. Rules:
 
 - Nothing is changed unless `_check` passes and no other roll has the nodes. That is all that a dry run does;
@@ -42,9 +42,9 @@ from rosterd.serf.node_names import Node
 from rosterd.serf.roll_lock import refuse_other_roll, roll_lock
 from rosterd.serf.rpc import members
 from rosterd.serf.state_change import ChangeTimeouts
-from rosterd_node import advice
-from rosterd_node.node_update import NodeUpdate, WorseError
-from rosterd_node.verdicts import INTERVAL_S, WaitError, has_no_service
+from rosterd_node.shared import advice
+from rosterd_node.shared.node_update import NodeUpdate, WorseError
+from rosterd_node.shared.verdicts import INTERVAL_S, WaitError, has_no_service
 
 if TYPE_CHECKING:
     from rosterd.api import schema

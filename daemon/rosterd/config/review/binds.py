@@ -9,7 +9,7 @@ from rosterd.config.review.finding import Finding
 from rosterd.config.review.kinds import Kind
 from rosterd.model import Endpoint
 from rosterd.settings import Settings, bind_endpoints
-from rosterd_node.endpoints import join_endpoint
+from rosterd_node.shared.endpoints import join_endpoint
 
 
 def contradicted_binds(settings: Settings, listeners: Listeners) -> Iterator[Finding]:

@@ -14,7 +14,7 @@ from rosterd.proxy.config_text.add_server import loses_reuse, obstacles
 from rosterd.proxy.config_text.parser import frame_changes
 from rosterd.proxy.config_text.proxies import Proxy
 from rosterd.settings import ReloadSettings
-from rosterd_node.server_keywords import keywords_of
+from rosterd_node.shared.server_keywords import keywords_of
 
 MAX_NAMES = 5
 

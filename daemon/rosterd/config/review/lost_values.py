@@ -13,7 +13,7 @@ from rosterd.config.template_variables import SAMPLES
 from rosterd.model import Server
 from rosterd.proxy.config_text.lines import ConfigLine
 from rosterd.proxy.config_text.proxies import Proxy
-from rosterd_node.server_keywords import keywords_of, takes_value
+from rosterd_node.shared.server_keywords import keywords_of, takes_value
 
 _VALUE = "40961"
 """The samples' value of a tag. It is a number, which most filters leave as it is."""

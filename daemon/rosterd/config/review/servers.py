@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from rosterd.config.template_variables import SAMPLES
 from rosterd.proxy.config_text.lines import ConfigLine
 from rosterd.proxy.config_text.proxies import Proxy
-from rosterd_node.server_keywords import is_disabled
+from rosterd_node.shared.server_keywords import is_disabled
 
 _MEMBERS = frozenset(each.name for each in SAMPLES)
 _AT_A_MEMBER = re.compile(rf"\[?(?:{'|'.join(re.escape(str(each.address)) for each in SAMPLES)})\]?(?::.*)?")

@@ -6,7 +6,7 @@ from collections.abc import Container, Iterable, Iterator
 
 from rosterd.model.running import is_internal_backend
 from rosterd.proxy.config_text.proxies import Proxy
-from rosterd_node.server_keywords import keyword_pairs
+from rosterd_node.shared.server_keywords import keyword_pairs
 
 
 def unwatched_parts(proxies: Iterable[Proxy], services: Container[str], tls_dir: str) -> Iterator[str]:

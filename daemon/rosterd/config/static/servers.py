@@ -11,7 +11,7 @@ from rosterd.proxy.config_text.lines import ConfigLine, server_names
 from rosterd.proxy.config_text.proxies import Proxy, proxies_in
 from rosterd.settings import ServiceSettings
 from rosterd.weights.effective import full_weight
-from rosterd_node.server_keywords import is_disabled
+from rosterd_node.shared.server_keywords import is_disabled
 
 _WORK_OF_DAEMON = ("prefer", "slow_start_s", "error_limit", "panic_ratio")
 _OPTION_FOR = {AdminState.READY: "enabled", AdminState.DRAIN: "weight 0", AdminState.MAINT: "disabled"}

@@ -24,7 +24,7 @@ from rosterd.proxy.runtime_api.master import (
     is_refused_by_add_server,
     version_of,
 )
-from rosterd_node.server_keywords import is_on, keywords_of, split_options, value_of
+from rosterd_node.shared.server_keywords import is_on, keywords_of, split_options, value_of
 
 _DNS_OPTIONS = frozenset({"init-addr", "resolvers", "resolve-prefer", "resolve-net", "resolve-opts"})
 """Options with a value for the resolution of a host name. A member's server has a literal address, so they have no

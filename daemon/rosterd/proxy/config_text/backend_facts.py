@@ -23,7 +23,7 @@ from rosterd.proxy.config_text.check_facts import check_facts, number_of
 from rosterd.proxy.config_text.durations import seconds_of
 from rosterd.proxy.config_text.lines import lines_with
 from rosterd.proxy.config_text.parser import ParsedSection
-from rosterd_node.server_keywords import keyword_pairs, split_options
+from rosterd_node.shared.server_keywords import keyword_pairs, split_options
 
 _DYNAMIC: Final = frozenset({"", "roundrobin", "leastconn", "first", "random"})
 

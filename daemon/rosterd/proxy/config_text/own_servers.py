@@ -1,7 +1,7 @@
 """Declares the template's own servers in comments at the end of the configuration. Pure.
 
 They are the servers that the template writes without any member. Every other line may have a member's address, which a
-container's engine gives to another program after a restart. `rosterd_node/stored_servers.py` reads the comments.
+container's engine gives to another program after a restart. `rosterd_node/shared/stored_servers.py` reads the comments.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from rosterd.model.running import WAIT_SERVER
 from rosterd.proxy.config_text.lines import lines_with
-from rosterd_node.stored_servers import HEADING, MARK
+from rosterd_node.shared.stored_servers import HEADING, MARK
 
 
 class OwnServer(NamedTuple):

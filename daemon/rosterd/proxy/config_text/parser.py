@@ -47,7 +47,7 @@ from rosterd.proxy.config_text.steering_lines import is_force_persist, is_use_se
 from rosterd.proxy.config_text.wait_lines import is_wait_listener, wait_server_at_run_time
 from rosterd.proxy.runtime_api.responses import Recent
 from rosterd.proxy.runtime_api.worker import MARK
-from rosterd_node.server_keywords import is_on, values_of, without
+from rosterd_node.shared.server_keywords import is_on, values_of, without
 
 MAX_TEMPLATE_SERVERS = 10_000
 """Servers of one `server-template` line whose names are read; further ones are ignored."""

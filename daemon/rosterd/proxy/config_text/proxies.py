@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from rosterd.proxy.config_text.inheritance import with_inherited
 from rosterd.proxy.config_text.lines import ConfigLine, ConfigSection, SectionText
-from rosterd_node.server_keywords import is_on, value_of
+from rosterd_node.shared.server_keywords import is_on, value_of
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,7 @@ from rosterd.proxy.config_text.environment import Environment, conditions_in, ex
 from rosterd.proxy.config_text.lines import server_names, unquoted
 from rosterd.proxy.config_text.parser import Section, sections_of
 from rosterd.proxy.runtime_api.responses import Recent, read_address
-from rosterd_node.server_keywords import split_options
+from rosterd_node.shared.server_keywords import split_options
 
 PORTS = 2**16
 """HAProxy adds an offset such as `:-1000` to the client's port modulo this number."""

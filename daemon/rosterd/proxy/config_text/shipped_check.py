@@ -14,7 +14,7 @@ from rosterd.model.plan import CHECK_HOST
 from rosterd.services.route_map import PROBE
 from rosterd.services.servers import ServerTlsSettings
 from rosterd.settings import ServiceSettings
-from rosterd_node.server_keywords import without
+from rosterd_node.shared.server_keywords import without
 
 _WITHOUT_EFFECT: Final = frozenset(
     {

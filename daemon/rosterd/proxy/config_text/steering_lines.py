@@ -13,7 +13,7 @@ from typing import Final
 
 from rosterd.model import ParsedConfig
 from rosterd.model.running import WAIT_SERVER
-from rosterd_node.server_keywords import is_any_on
+from rosterd_node.shared.server_keywords import is_any_on
 
 USE_SERVER: Final = "use-server %[var(txn.use_server)]"
 _FORCE_PERSIST: Final = "force-persist if { var(txn.use_server) -m found }"

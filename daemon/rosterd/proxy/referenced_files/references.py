@@ -16,7 +16,7 @@ from string import Template
 from typing import Final
 
 from rosterd.proxy.config_text.lines import split_words
-from rosterd_node.server_keywords import keyword_pairs
+from rosterd_node.shared.server_keywords import keyword_pairs
 
 _CA_OPTIONS: Final = ("ca-file", "ca-verify-file", "crl-file", "httpclient.ssl.ca-file")
 _CERTIFICATE_OPTIONS: Final = ("crt", "crt-list", "ca-sign-file")

@@ -39,7 +39,7 @@ from rosterd.model import (
     SetWeight,
 )
 from rosterd.model.running import PROBE_PREFIX, WAIT_SERVER, probe_id
-from rosterd_node.server_keywords import is_on
+from rosterd_node.shared.server_keywords import is_on
 
 MAX_WORDS = 63
 """Words of one command: a command of 64 words crashes HAProxy 2.6.12."""

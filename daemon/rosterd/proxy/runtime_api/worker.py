@@ -35,7 +35,7 @@ from rosterd.proxy.runtime_api.stats import (
     parse_sessions,
     probe_result,
 )
-from rosterd_node.server_keywords import is_any_on, is_on
+from rosterd_node.shared.server_keywords import is_any_on, is_on
 
 SHOW_INFO = "show info"
 

@@ -23,7 +23,7 @@ from rosterd.model import (
 )
 from rosterd.proxy.runtime_api.master import crashes_on_deletion_in_check, version_of
 from rosterd.reconcile.planning.running_config import RunningConfig
-from rosterd_node.server_keywords import is_any_on
+from rosterd_node.shared.server_keywords import is_any_on
 
 LAST_CHECK = "the end of its last check"
 

@@ -62,7 +62,7 @@ from rosterd.proxy.runtime_api.actions import MAX_OPTIONS
 from rosterd.reconcile.planning import probes
 from rosterd.reconcile.planning.dirty_set import DirtySet
 from rosterd.reconcile.planning.own_checks import MIN_BURST, OwnChecks, Verdict
-from rosterd_node.server_keywords import is_any_on, is_on
+from rosterd_node.shared.server_keywords import is_any_on, is_on
 
 FIRST_CHECK = "its first check"
 OWN_CHECK = "its first check, by rosterd"

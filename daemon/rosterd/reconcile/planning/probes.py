@@ -15,7 +15,7 @@ from typing import Final
 
 from rosterd.model import AddProbe, Options, RemoveProbe, Server
 from rosterd.model.running import Probe, ProbeResult
-from rosterd_node.server_keywords import without
+from rosterd_node.shared.server_keywords import without
 
 LARGE_BACKEND: Final = 3000
 """Each command searches the backend's list of servers. Among this many the check is usually skipped, so a server

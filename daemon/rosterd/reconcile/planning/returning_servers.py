@@ -17,8 +17,8 @@ from typing import Final
 from rosterd.model import AdminState, Reason, ReasonKind, Running, RunningServer, ServerKey
 from rosterd.proxy.config_text.server_definitions import ServerDefinition, server_definitions
 from rosterd.proxy.runtime_api.master import version_of
-from rosterd_node.server_keywords import value_of
-from rosterd_node.stored_servers import DISABLED, UNCONFIRMED
+from rosterd_node.shared.server_keywords import value_of
+from rosterd_node.shared.stored_servers import DISABLED, UNCONFIRMED
 
 MEMBER_WAIT_S: Final = 2.0
 """How long after the last server's return the reload waits for another member."""

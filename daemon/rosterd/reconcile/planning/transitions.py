@@ -14,7 +14,7 @@ from rosterd.model import (
     ServerKey,
 )
 from rosterd.reconcile.planning.dirty_set import DirtySet, awaits_check
-from rosterd_node.server_keywords import is_on
+from rosterd_node.shared.server_keywords import is_on
 
 SLOW_CHECK_S = 5.0
 """A server whose first check takes this long has a problem of its own: the change that added it counts as applied."""

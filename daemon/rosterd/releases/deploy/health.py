@@ -9,8 +9,8 @@ from typing import Final
 from rosterd.releases.containers import STARTING, UNHEALTHY
 from rosterd.releases.deploy.phrases import names_of
 from rosterd.releases.deploy.state import Deploy, DeployStep, Facts
-from rosterd_node import advice
-from rosterd_node.deploy_protocol import Container, Engines
+from rosterd_node.shared import advice
+from rosterd_node.shared.deploy_protocol import Container, Engines
 
 _NOT_READY: Final = frozenset({502, 503})
 _REGISTRAR_SAYS: Final = f"its host's `{advice.REGISTRAR_LOG}` says why (with sidecars, the registrar's log)"

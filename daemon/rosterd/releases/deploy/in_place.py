@@ -15,7 +15,7 @@ from rosterd.releases.deploy.undoing import end_undo, tell_verdict, wait_for_old
 from rosterd.releases.startup import Startup
 from rosterd.releases.switch import Phase
 from rosterd.releases.verdict import HANG_S
-from rosterd_node.deploy_protocol import Aftermath, Command, Verb
+from rosterd_node.shared.deploy_protocol import Aftermath, Command, Verb
 
 
 def begin(deploy: Deploy, facts: Facts) -> Decision:

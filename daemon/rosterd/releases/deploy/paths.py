@@ -8,8 +8,8 @@ from typing import Final
 from rosterd.releases.deploy.state import Deploy, DeployStep, Facts
 from rosterd.releases.rehearsal import FRONT_PAGE, HEALTH_CHECK
 from rosterd.releases.verdict import Verdict
-from rosterd_node.deploy_protocol import Container
-from rosterd_node.route_syntax import check_path
+from rosterd_node.shared.deploy_protocol import Container
+from rosterd_node.shared.route_syntax import check_path
 
 MAX_PATH: Final = 500
 """It has to fit into a Serf query."""

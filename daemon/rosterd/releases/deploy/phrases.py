@@ -7,7 +7,7 @@ from typing import Final
 
 from rosterd.releases import deploy_words
 from rosterd.releases.deploy.state import Deploy, Facts
-from rosterd_node.deploy_protocol import Container, Engines
+from rosterd_node.shared.deploy_protocol import Container, Engines
 
 NONE_PASSES: Final = "no new container passes its health check any more"
 

@@ -28,9 +28,9 @@ from rosterd.releases.deploy.undoing import fail
 from rosterd.releases.pause import Pause
 from rosterd.releases.standing import Conflict
 from rosterd.releases.switch import MAX_CLOSED, MAX_REPLICAS, Phase
-from rosterd_node import advice
-from rosterd_node.deploy_protocol import Command, Engines, Verb
-from rosterd_node.tags import switch as switch_in
+from rosterd_node.shared import advice
+from rosterd_node.shared.deploy_protocol import Command, Engines, Verb
+from rosterd_node.shared.tags import switch as switch_in
 
 
 def lock(deploy: Deploy, facts: Facts) -> Decision:

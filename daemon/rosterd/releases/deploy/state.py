@@ -14,8 +14,8 @@ from rosterd.releases.standing import Conflict, Standing
 from rosterd.releases.startup import Startup
 from rosterd.releases.switch import Phase, Switch
 from rosterd.releases.verdict import Verdict
-from rosterd_node import advice
-from rosterd_node.deploy_protocol import Aftermath, Command, Container, Engines, Verb
+from rosterd_node.shared import advice
+from rosterd_node.shared.deploy_protocol import Aftermath, Command, Container, Engines, Verb
 
 DONE, FAILED, REFUSED = 0, 1, 2
 """The exit codes of the script."""

@@ -24,9 +24,9 @@ from rosterd.releases.deploy.undoing import fail, reject
 from rosterd.releases.rehearsal import HEALTH_CHECK
 from rosterd.releases.switch import Phase
 from rosterd.releases.verdict import MAX_WATCH_S
-from rosterd_node import advice
-from rosterd_node.deploy_protocol import Aftermath, Command, Container, Verb
-from rosterd_node.tags import switch as switch_in
+from rosterd_node.shared import advice
+from rosterd_node.shared.deploy_protocol import Aftermath, Command, Container, Verb
+from rosterd_node.shared.tags import switch as switch_in
 
 
 def why_failed(deploy: Deploy, facts: Facts) -> str:

@@ -31,7 +31,7 @@ from rosterd.releases.deploy.state import (
 )
 from rosterd.releases.startup import Startup
 from rosterd.releases.switch import Phase
-from rosterd_node.deploy_protocol import Command, Container, Verb
+from rosterd_node.shared.deploy_protocol import Command, Container, Verb
 
 
 def fail(deploy: Deploy, facts: Facts, *reasons: str) -> Decision:

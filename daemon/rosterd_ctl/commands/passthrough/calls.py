@@ -12,7 +12,7 @@ from rosterd_ctl.remote.attach import attach
 from rosterd_ctl.remote.engine import FAILURES, describe_error
 from rosterd_ctl.remote.execs import Settings
 from rosterd_ctl.remote.hosts import BALANCER, Host
-from rosterd_node.setups import BY_ROSTERCTL
+from rosterd_node.shared.setups import BY_ROSTERCTL
 
 _ABOUT_FILES: Final = ("check", "plan", "render")
 

@@ -19,7 +19,7 @@ from docker.types import LogConfig
 from rosterd_node.agent_settings import GOSSIP_PORT, AgentSettings, keys_of
 from rosterd_node.registrar.containers import HEALTHY
 from rosterd_node.serf_agent import agent_config
-from rosterd_node.tags import HEALTH, UNHEALTHY
+from rosterd_node.shared.tags import HEALTH, UNHEALTHY
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

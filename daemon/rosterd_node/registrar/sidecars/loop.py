@@ -21,9 +21,7 @@ from concurrent.futures import Executor, ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from rosterd_node import declaration, verdicts
 from rosterd_node.agent_settings import GOSSIP_PORT
-from rosterd_node.endpoints import join_endpoint
 from rosterd_node.json_log import log
 from rosterd_node.membership import Member, parse_members
 from rosterd_node.registrar import findings
@@ -34,7 +32,9 @@ from rosterd_node.registrar.labels import LabelError, labels_of, tags_of, takes_
 from rosterd_node.registrar.sidecars.agents import HEALTH_QUERIES, MARK_LABEL
 from rosterd_node.registrar.sidecars.members import by_mark, departed, has_outdated_health, states_of
 from rosterd_node.serf_agent import others, resolve_host
-from rosterd_node.tags import BALANCER, HEALTH, REGISTRAR, UNHEALTHY
+from rosterd_node.shared import declaration, verdicts
+from rosterd_node.shared.endpoints import join_endpoint
+from rosterd_node.shared.tags import BALANCER, HEALTH, REGISTRAR, UNHEALTHY
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rosterd_node.registrar.containers import HEALTHY
-from rosterd_node.tags import REGISTRAR, UNHEALTHY, is_unhealthy
+from rosterd_node.shared.tags import REGISTRAR, UNHEALTHY, is_unhealthy
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable

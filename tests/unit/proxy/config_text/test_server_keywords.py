@@ -12,8 +12,8 @@ from rosterd.proxy.config_text.proxies import proxies_in
 from rosterd.proxy.config_text.steering_lines import can_split
 from rosterd.proxy.runtime_api.actions import lines_of
 from rosterd.reconcile.planning import probes
-from rosterd_node.server_keywords import is_disabled, keyword_pairs, value_of
-from rosterd_node.stored_servers import with_servers_disabled
+from rosterd_node.shared.server_keywords import is_disabled, keyword_pairs, value_of
+from rosterd_node.shared.stored_servers import with_servers_disabled
 
 WEB = Server("web", 1, ip_address("10.0.0.1"), 80, 100, AdminState.READY)
 

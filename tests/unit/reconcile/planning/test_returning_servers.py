@@ -6,7 +6,7 @@ import pytest
 from rosterd.model import AdminState, Running, RunningServer
 from rosterd.model.running import CheckFailure
 from rosterd.reconcile.planning.returning_servers import MAX_WAIT_S, MEMBER_WAIT_S, ReturningServers
-from rosterd_node.stored_servers import with_servers_disabled
+from rosterd_node.shared.stored_servers import with_servers_disabled
 
 STORED = """\
 global

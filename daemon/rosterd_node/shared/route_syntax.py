@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 
-from rosterd_node.tags import quoted
+from rosterd_node.shared.tags import quoted
 
 WILDCARD = "*."
 """Prefix of a host name that matches all names with the same end."""

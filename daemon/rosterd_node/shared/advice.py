@@ -9,7 +9,7 @@ import shlex
 from enum import Enum, auto
 from typing import NamedTuple
 
-from rosterd_node.setups import Setup, in_use
+from rosterd_node.shared.setups import Setup, in_use
 
 _ON_HOST = ("--on", "ssh://HOST")
 """A host does not know the URL by which rosterctl reaches it."""

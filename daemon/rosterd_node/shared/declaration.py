@@ -10,11 +10,11 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
-from rosterd_node import route_syntax
-from rosterd_node.setting_tags import LIST_TAGS, SETTING_TAGS
-from rosterd_node.sites import declares as declares  # noqa: PLC0414  part of this module's interface
-from rosterd_node.sites import service_of, split_tag, tags_by_site
-from rosterd_node.tags import BALANCER, LISTS, TagError, canonical, expected, plain_name, quoted, switch
+from rosterd_node.shared import route_syntax
+from rosterd_node.shared.setting_tags import LIST_TAGS, SETTING_TAGS
+from rosterd_node.shared.sites import declares as declares  # noqa: PLC0414  part of this module's interface
+from rosterd_node.shared.sites import service_of, split_tag, tags_by_site
+from rosterd_node.shared.tags import BALANCER, LISTS, TagError, canonical, expected, plain_name, quoted, switch
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -9,7 +9,7 @@ import re
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
-from rosterd_node.tags import LISTS, REGISTRAR, switch
+from rosterd_node.shared.tags import LISTS, REGISTRAR, switch
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rosterd_node.verdicts import Waiter
+    from rosterd_node.shared.verdicts import Waiter
 
 
 class Seen(Protocol):

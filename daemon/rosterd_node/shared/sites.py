@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from rosterd_node.tags import LISTS, PORT_COUNT, REGISTRAR
+from rosterd_node.shared.tags import LISTS, PORT_COUNT, REGISTRAR
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 
-from rosterd_node.server_keywords import is_disabled
+from rosterd_node.shared.server_keywords import is_disabled
 
 HEADING = "# Servers of the template itself, which belong to no member.\n"
 MARK = "#s "
