@@ -16,11 +16,11 @@ import time
 from dataclasses import asdict
 from typing import TYPE_CHECKING
 
-from rosterd_node import joining, machine, own_state, port_range, renaming
-from rosterd_node.console import NotDoneError, say
-from rosterd_node.join_token import Token, TokenError, encode
-from rosterd_node.local_agent import AgentError
-from rosterd_node.membership import (
+from rosterd_node.member import joining, machine, own_state, port_range, renaming
+from rosterd_node.member.console import NotDoneError, say
+from rosterd_node.member.join_token import Token, TokenError, encode
+from rosterd_node.member.local_agent import AgentError
+from rosterd_node.member.membership import (
     SETTINGS,
     SettingsFileError,
     seeds_of,

@@ -38,10 +38,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from rosterd_node import exact_name, log_relay, memory_file, serf_snapshot, state_handler
+from rosterd_node import log_relay, memory_file, serf_snapshot, state_handler
 from rosterd_node.agent_settings import GOSSIP_PORT, AgentSettings, AgentSettingsError, read_settings
 from rosterd_node.files import write_durably
-from rosterd_node.own_address import own_address
+from rosterd_node.member import exact_name
+from rosterd_node.member.own_address import own_address
 from rosterd_node.shared.declaration import PROTECTED, PROTECTIONS, with_protected_mark
 from rosterd_node.shared.endpoints import join_endpoint, split_endpoint
 from rosterd_node.shared.sites import further_sites, split_tag

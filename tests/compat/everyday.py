@@ -13,7 +13,7 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from rosterd_node.join_token import Token, encode
+from rosterd_node.member.join_token import Token, encode
 from tests.compat.releases import ShippedBalancer, install
 from tests.support.clean_environment import clean_environment
 from tests.support.node_machine import KEY, node_machine

@@ -15,7 +15,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from unittest.mock import patch
 
-from rosterd_node.membership import NAME_LOST, SETTINGS
+from rosterd_node.member.membership import NAME_LOST, SETTINGS
 from testbed.loopback import GOSSIP_PORT, RPC_PORT, free_address
 from testbed.polling import until
 from testbed.receivers import webhook

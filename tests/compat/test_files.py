@@ -13,7 +13,7 @@ import pytest
 from rosterd.config.last_good import FORMAT_FILE, GoodTemplate, read_good_template
 from rosterd.config.template import Part, Template
 from rosterd.system.state_writer import StateWriters
-from rosterd_node import join_token
+from rosterd_node.member import join_token
 from testbed import forked_rosterd
 from tests.compat import interface
 from tests.compat.releases import COMMITS, FIRST, PRESENT, SECOND, THIRD, TREE, ShippedBalancer, recorded, sparing

@@ -17,7 +17,7 @@ from rosterd.reconcile.manual_notes import ManualNotes
 from rosterd.system.state_writer import StateWriters
 from rosterd_node import container, serf_snapshot
 from rosterd_node.agent_settings import read_settings
-from rosterd_node.membership import parse_settings
+from rosterd_node.member.membership import parse_settings
 from rosterd_node.serf_agent import keeps_name
 from testbed.balancer import Balancer
 from testbed.loopback import free_address

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd_node.membership import SETTINGS
+from rosterd_node.member.membership import SETTINGS
 from testbed.balancer import Balancer
 from testbed.loopback import free_address
 from testbed.serf_agent import SerfAgent

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from demo.traffic.load import Load
-from rosterd_node.join_token import PREFIX
+from rosterd_node.member.join_token import PREFIX
 from testbed.markdown import Page
 from tests.machines.cluster import (
     RATE,

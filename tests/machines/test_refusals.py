@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from rosterd_node.join_token import Token, decode, encode
+from rosterd_node.member.join_token import Token, decode, encode
 from tests.machines.cluster import Cluster, answers, until
 from tests.machines.conftest import Served, serve
 from tests.machines.machine import Machine

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd_node.membership import SETTINGS
+from rosterd_node.member.membership import SETTINGS
 from testbed.balancer import Balancer
 from testbed.polling import until
 from tests.support.node_machine import KEY, NodeMachine, node_machine

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from rosterd_node.command import main
-from rosterd_node.join_token import decode
-from rosterd_node.machine import read_own
-from rosterd_node.membership import KEYRING, SETTINGS, TAGS
+from rosterd_node.member.join_token import decode
+from rosterd_node.member.machine import read_own
+from rosterd_node.member.membership import KEYRING, SETTINGS, TAGS
 from testbed.balancer import Balancer
 from testbed.web_server import WebServer
 from tests.support.node_machine import KEY, NodeMachine, node_machine

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd_node.join_token import Token, encode
+from rosterd_node.member.join_token import Token, encode
 from testbed.balancer import HAPROXY_HOME, Balancer
 from testbed.loopback import RPC_PORT
 from testbed.web_server import WebServer

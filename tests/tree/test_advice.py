@@ -30,7 +30,8 @@ WITHOUT_ROSTERCTL = (
         f"rosterd/cli/{name}"
         for name in ("balancer.py", "balancer_setup.py", "init_report.py", "swap.py", "shared_address.py", "rolling/")
     ),
-    *(f"rosterd_node/{name}.py" for name in ("command", "joining", "local_agent", "machine", "renaming")),
+    *(f"rosterd_node/member/{name}.py" for name in ("joining", "local_agent", "machine", "renaming")),
+    "rosterd_node/command.py",
     "rosterd/config/review/binds.py",
     "rosterd/releases/script.py",
     "rosterd_node/registrar/sidecars/",
@@ -49,7 +50,7 @@ NO_COUNTERPART = {
 OF_SYSTEMD = re.compile("journalctl|systemctl")
 ONLY_UNDER_SYSTEMD = {
     *(f"rosterd/cli/{name}.py" for name in ("balancer", "balancer_setup", "shared_address", "wheel_install")),
-    *(f"rosterd_node/{name}.py" for name in ("joining", "local_agent", "machine", "renaming")),
+    *(f"rosterd_node/member/{name}.py" for name in ("joining", "local_agent", "machine", "renaming")),
 }
 """`rosterd init`, keepalived's handover and `rosterd-node`. In a container, each refuses before such advice."""
 

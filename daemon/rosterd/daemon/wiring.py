@@ -90,7 +90,7 @@ from rosterd.system.sd_notify import Notifier
 from rosterd.system.state_writer import StateWriters
 from rosterd.telemetry.metrics import Metrics
 from rosterd.telemetry.trace import traces
-from rosterd_node.membership import SETTINGS as AGENT_SETTINGS
+from rosterd_node.member.membership import SETTINGS as AGENT_SETTINGS
 
 log = structlog.get_logger(__name__)
 

@@ -1,7 +1,7 @@
 """The Serf query by which `rosterd-node join --exact-name` asks who has a Serf name. No I/O.
 
 The node cannot tell by itself: an agent does not learn of members that had failed before it joined.
-The payload is the name. `rosterd_node/exact_name.py` reads the response.
+The payload is the name. `rosterd_node/member/exact_name.py` reads the response.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import json
 from collections.abc import Callable, Mapping
 
 from rosterd.model import Entry, Status
-from rosterd_node.exact_name import QUERY
+from rosterd_node.member.exact_name import QUERY
 
 __all__ = ["QUERY", "NameHolders"]
 

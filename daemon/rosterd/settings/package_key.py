@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from rosterd.settings.sections import SerfSettings
 from rosterd.values import split_host_port
-from rosterd_node import membership
+from rosterd_node.member import membership
 
 _USUAL_ADDRESS: Final[str] = SerfSettings.model_fields["rpc_address"].default
 _THIS_MACHINE: Final = ("localhost", "127.0.0.1")

@@ -17,7 +17,7 @@ from rosterd_node.hosts import config, twins
 from rosterd_node.hosts.address_note import AddressNote, last_used, write_note
 from rosterd_node.hosts.gossip import Gossip
 from rosterd_node.json_log import log
-from rosterd_node.own_address import outer_addresses, own_address
+from rosterd_node.member.own_address import outer_addresses, own_address
 from rosterd_node.serf_agent import is_own
 from rosterd_node.shared import advice
 from rosterd_node.shared.endpoints import join_endpoint, split_endpoint

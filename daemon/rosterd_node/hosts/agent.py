@@ -37,7 +37,7 @@ from rosterd_node.shared.tags import STATES
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 
-    from rosterd_node.membership import Member
+    from rosterd_node.member.membership import Member
 
 CHECK_INTERVAL_S = 5.0
 """Interval at which the rules, the members and the key are checked without a sign of a change."""

@@ -16,13 +16,13 @@ from rosterd_node.agent_settings import AgentSettings
 from rosterd_node.hosts import config, listing, twins
 from rosterd_node.hosts.programs import output_of
 from rosterd_node.json_log import log
-from rosterd_node.membership import parse_members
+from rosterd_node.member.membership import parse_members
 from rosterd_node.serf_agent import agent_config, write_private
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from rosterd_node.membership import Member
+    from rosterd_node.member.membership import Member
 
 RUN = Path("/run/node")
 STATE_SOCKET = RUN / "state.sock"

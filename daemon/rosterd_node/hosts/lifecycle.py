@@ -34,7 +34,7 @@ from rosterd_node.hosts.containers import AGENT, BALANCER, REGISTRAR
 from rosterd_node.hosts.published_ports import stale_port_problems
 from rosterd_node.hosts.runner import INPUT, Runner
 from rosterd_node.hosts.upgrade import ENGINE_WITHIN_S, NEXT, say
-from rosterd_node.join_token import TokenError
+from rosterd_node.member.join_token import TokenError
 from rosterd_node.serf_agent import is_own
 from rosterd_node.shared import advice, setups
 

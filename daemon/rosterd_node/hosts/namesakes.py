@@ -11,7 +11,7 @@ from rosterd_node.shared.endpoints import split_endpoint
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from rosterd_node.membership import Member
+    from rosterd_node.member.membership import Member
 
 
 class Namesakes:

@@ -18,7 +18,7 @@ from rosterd_node.shared.endpoints import split_endpoint
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
 
-    from rosterd_node.membership import Member
+    from rosterd_node.member.membership import Member
 
 KEPT_S = 3600.0
 RESTART_S = 60.0

@@ -18,14 +18,21 @@ from dataclasses import replace
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING
 
-from rosterd_node import join_token
 from rosterd_node.agent_settings import keys_of
 from rosterd_node.files import write_durably
 from rosterd_node.hosts import admit, agent_client, config, firewall, readers, twins
 from rosterd_node.hosts.address import peer_addresses
 from rosterd_node.hosts.address_note import last_used
 from rosterd_node.hosts.config import HostConfig, HostError
-from rosterd_node.own_address import IPV6_ADDRESSES, has_outer_ipv6, is_private, outer_addresses, own_address, source_of
+from rosterd_node.member import join_token
+from rosterd_node.member.own_address import (
+    IPV6_ADDRESSES,
+    has_outer_ipv6,
+    is_private,
+    outer_addresses,
+    own_address,
+    source_of,
+)
 from rosterd_node.serf_agent import is_own
 from rosterd_node.shared import advice
 from rosterd_node.shared.endpoints import join_endpoint, split_endpoint

@@ -25,7 +25,7 @@ from rosterd_node.shared.tags import LISTS, UNHEALTHY, quoted
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-    from rosterd_node.membership import Member
+    from rosterd_node.member.membership import Member
     from rosterd_node.registrar.containers import Container
     from rosterd_node.shared.verdicts import Verdict
 

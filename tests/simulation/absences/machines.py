@@ -14,7 +14,7 @@ from rosterd.settings import SerfSettings
 from rosterd_node.hosts import listing, twins
 from rosterd_node.hosts.agent import CHECK_INTERVAL_S
 from rosterd_node.hosts.peers import Peers
-from rosterd_node.membership import Member
+from rosterd_node.member.membership import Member
 from rosterd_node.serf_agent import REJOIN
 from testbed.members import record
 from tests.simulation.absences.gossip import Agent, Gossip

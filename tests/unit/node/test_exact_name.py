@@ -8,8 +8,8 @@ import pytest
 from rosterd.model import Entry, MemberRecord, Status
 from rosterd.serf.name_query import NameHolders
 from rosterd_node.agent_settings import read_settings
-from rosterd_node.exact_name import LOST_FILE, VARIABLE, Holder, holder_in
-from rosterd_node.membership import parse_settings, with_exact_name
+from rosterd_node.member.exact_name import LOST_FILE, VARIABLE, Holder, holder_in
+from rosterd_node.member.membership import parse_settings, with_exact_name
 from rosterd_node.serf_agent import keeps_name
 
 WEB1 = "NODE=web1\nSERF_ROLE=web\nSERF_JOIN=127.0.0.1\n"

@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from rosterd_node import machine, serf_snapshot
+from rosterd_node import serf_snapshot
 from rosterd_node.files import write_durably
 from rosterd_node.hosts import config
-from rosterd_node.membership import File
+from rosterd_node.member import machine
+from rosterd_node.member.membership import File
 from rosterd_node.serf_agent import write_private
 
 WRITERS = {

@@ -11,7 +11,7 @@ from rosterd_node.hosts.admit import living_namesake
 from rosterd_node.hosts.namesakes import Namesakes
 from rosterd_node.hosts.published_ports import stale_port_problems
 from rosterd_node.hosts.twins import Admission
-from rosterd_node.membership import Member
+from rosterd_node.member.membership import Member
 from rosterd_node.shared.stored_servers import with_servers_disabled
 
 OWN, OTHER, THIRD = "10.0.0.1", "10.0.0.2", "10.0.0.3"

@@ -10,7 +10,7 @@ import pytest
 from rosterd_node.hosts import listing, peers
 from rosterd_node.hosts.inventory import Forward, Inventory, Run
 from rosterd_node.hosts.listing import MAX_CONTAINERS, PORTS, ListError
-from rosterd_node.membership import Member
+from rosterd_node.member.membership import Member
 
 
 def run(container: str, start: int = 1, **tags: str) -> Run:

@@ -5,7 +5,7 @@ import pytest
 from rosterd_node.hosts.docker_rules import GONE, REPLACED, UNFILTERED, problem_of
 from rosterd_node.hosts.peers import twin_problem
 from rosterd_node.hosts.readers import Readers
-from rosterd_node.membership import Member
+from rosterd_node.member.membership import Member
 
 ACCEPTS, DROPS = (f"type filter hook forward priority filter; policy {policy};" for policy in ("accept", "drop"))
 LAN, VPN = "10.0.0.1", "10.8.0.1"

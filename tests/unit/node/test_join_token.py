@@ -5,7 +5,7 @@ import textwrap
 
 import pytest
 
-from rosterd_node.join_token import Token, TokenError, decode, encode, read
+from rosterd_node.member.join_token import Token, TokenError, decode, encode, read
 
 TOKEN = Token(("10.0.0.1", "fd00::1"), "a2V5", 1000)
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from rosterd_node.agent_settings import read_settings
-from rosterd_node.membership import (
+from rosterd_node.member.membership import (
     KEYRING,
     ORDER,
     SETTINGS,

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd_node.own_address import is_inner_bridge, is_private, outer_addresses, own_address
+from rosterd_node.member.own_address import is_inner_bridge, is_private, outer_addresses, own_address
 
 
 @pytest.mark.parametrize("address", ["10.0.0.5", "172.17.0.1", "192.168.1.2", "100.64.0.9"])

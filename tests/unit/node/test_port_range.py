@@ -4,7 +4,7 @@ from argparse import ArgumentTypeError
 
 import pytest
 
-from rosterd_node import port_range
+from rosterd_node.member import port_range
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ import pytest
 
 from rosterd.members.validation import parse_member
 from rosterd.model import AdminState, MemberRecord
-from rosterd_node.membership import Member
+from rosterd_node.member.membership import Member
 from rosterd_node.registrar import findings
 from rosterd_node.registrar.containers import Container, containers_in, exposed_ports, is_stop_signal
 from rosterd_node.registrar.labels import LabelError, tags_of

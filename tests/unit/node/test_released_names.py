@@ -15,8 +15,9 @@ def python(*arguments, cwd=TREE):
 
 
 def test_package_needs_only_the_standard_library():
-    files = (file for room in ("", "shared") for file in (TREE / "daemon" / "rosterd_node" / room).glob("[a-z]*.py"))
-    modules = [".".join(file.relative_to(TREE / "daemon").with_suffix("").parts) for file in files]
+    package = TREE / "daemon" / "rosterd_node"
+    files = (file for folder in (".", "member", "shared") for file in (package / folder).glob("[a-z]*.py"))
+    modules = [".".join(file.relative_to(package.parent).with_suffix("").parts) for file in files]
     done = python("-c", f"import {', '.join(modules)}", cwd=TREE / "daemon")
     assert (done.returncode, done.stderr) == (0, "")
 

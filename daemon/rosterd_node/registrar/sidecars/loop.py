@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING
 
 from rosterd_node.agent_settings import GOSSIP_PORT
 from rosterd_node.json_log import log
-from rosterd_node.membership import Member, parse_members
+from rosterd_node.member.membership import Member, parse_members
 from rosterd_node.registrar import findings
 from rosterd_node.registrar.containers import containers_in
 from rosterd_node.registrar.engine import EVENT_FILTERS, Engine

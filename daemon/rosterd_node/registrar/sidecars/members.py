@@ -10,7 +10,7 @@ from rosterd_node.shared.tags import REGISTRAR, UNHEALTHY, is_unhealthy
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
-    from rosterd_node.membership import Member
+    from rosterd_node.member.membership import Member
     from rosterd_node.registrar.containers import Container
 
 

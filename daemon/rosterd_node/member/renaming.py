@@ -8,10 +8,10 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
-from rosterd_node import exact_name, machine
-from rosterd_node.console import NotDoneError, say, wait
-from rosterd_node.local_agent import AgentError
-from rosterd_node.membership import NAME_LOST, SETTINGS, File, Member, with_exact_name
+from rosterd_node.member import exact_name, machine
+from rosterd_node.member.console import NotDoneError, say, wait
+from rosterd_node.member.local_agent import AgentError
+from rosterd_node.member.membership import NAME_LOST, SETTINGS, File, Member, with_exact_name
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rosterd_node import exact_name
+from rosterd_node.member import exact_name
 from rosterd_node.shared.tags import BALANCER
 
 if TYPE_CHECKING:

@@ -21,13 +21,13 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from rosterd_node import exact_name, machine, own_state, port_range, renaming
 from rosterd_node.agent_settings import GOSSIP_PORT, AgentSettingsError, read_settings
-from rosterd_node.console import NotDoneError, say, wait, warn
-from rosterd_node.join_token import Token, read
-from rosterd_node.local_agent import AgentError, tags_after
-from rosterd_node.machine import DEBIAN_UNIT, UNIT, read_own
-from rosterd_node.membership import (
+from rosterd_node.member import exact_name, machine, own_state, port_range, renaming
+from rosterd_node.member.console import NotDoneError, say, wait, warn
+from rosterd_node.member.join_token import Token, read
+from rosterd_node.member.local_agent import AgentError, tags_after
+from rosterd_node.member.machine import DEBIAN_UNIT, UNIT, read_own
+from rosterd_node.member.membership import (
     KEYRING,
     SETTINGS,
     Node,
@@ -36,7 +36,7 @@ from rosterd_node.membership import (
     namesakes,
     variables_of,
 )
-from rosterd_node.own_address import is_found_by_serf, is_private, outer_addresses, own_address
+from rosterd_node.member.own_address import is_found_by_serf, is_private, outer_addresses, own_address
 from rosterd_node.shared import declaration
 from rosterd_node.shared.endpoints import join_endpoint, split_endpoint
 from rosterd_node.shared.tags import LISTS, PORT_COUNT, parse_key, parse_tags, require_room

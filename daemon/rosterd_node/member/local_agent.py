@@ -9,8 +9,8 @@ import subprocess
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rosterd_node import exact_name
-from rosterd_node.membership import RPC_KEY, STATE, Member, balancers_of, parse_members
+from rosterd_node.member import exact_name
+from rosterd_node.member.membership import RPC_KEY, STATE, Member, balancers_of, parse_members
 from rosterd_node.shared.declaration import with_protected_mark
 from rosterd_node.shared.tags import BALANCER, require_room
 from rosterd_node.shared.verdicts import LOST, QUERY, SILENT, Verdict, printable, verdict_in

@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rosterd_node.agent_settings import keys_of
-from rosterd_node.console import NotDoneError
 from rosterd_node.files import write_durably
-from rosterd_node.local_agent import LocalAgent
-from rosterd_node.membership import (
+from rosterd_node.member.console import NotDoneError
+from rosterd_node.member.local_agent import LocalAgent
+from rosterd_node.member.membership import (
     KEYRING,
     ORDER,
     SETTINGS,

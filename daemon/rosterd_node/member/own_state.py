@@ -15,11 +15,11 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rosterd_node import machine
-from rosterd_node.console import NotDoneError, say
-from rosterd_node.local_agent import AgentError
-from rosterd_node.machine import read_own
-from rosterd_node.membership import (
+from rosterd_node.member import machine
+from rosterd_node.member.console import NotDoneError, say
+from rosterd_node.member.local_agent import AgentError
+from rosterd_node.member.machine import read_own
+from rosterd_node.member.membership import (
     LEAVING,
     File,
     leaving_tags,
