@@ -175,20 +175,23 @@ def test_written_off_machines_outlive_an_upgrade_and_a_rollback(tmp_path, commit
 
 @since_0_10
 @pytest.mark.stored_data
-async def test_manual_states_of_ports_and_the_time_of_a_return_open_whole(tmp_path, commit):
+def test_manual_states_of_ports_and_the_time_of_a_return_open_whole(tmp_path, commit):
+    async def restored(more):
+        StoredNotes(tmp_path, notes := ManualNotes(), writers := StateWriters())
+        notes.restore({**notes.all, **more})
+        await writers.retry()
+        return notes.all
+
     file = Path(shutil.copy(FROZEN / commit / "manual-states-of-ports.json", tmp_path / "manual-states.json"))
     before = json.loads(file.read_bytes())
-    StoredNotes(tmp_path, notes := ManualNotes(), StateWriters())
-    assert {name: (note.state, note.is_of_machine) for (_, name), note in notes.all.items()} == {
+    found = asyncio.run(restored({}))
+    assert {name: (note.state, note.is_of_machine) for (_, name), note in found.items()} == {
         "web1:3001": (AdminState.MAINT, True),
         "web1:3002": (AdminState.MAINT, True),
         "web2:3002": (AdminState.DRAIN, False),
     }
     file.unlink()
-
-    StoredNotes(tmp_path, other := ManualNotes(), writers := StateWriters())
-    other.restore(notes.all)
-    await writers.retry()
+    asyncio.run(restored(found))
     assert lost_in(json.loads(file.read_bytes()), before) == []
 
 
