@@ -85,7 +85,8 @@ class Fleet:
         version = version_under_test()
         shared = tuple(each for each in sections if each.joins_at_run_time <= version)
         for group in filter(None, (shared, *((each,) for each in sections if each not in shared))):
-            balancer = stack.enter_context(self._balancer(folder / group[0].name, group))
+            own_folder = folder / str(len(self.balancers))  # a socket's path has at most 97 characters
+            balancer = stack.enter_context(self._balancer(own_folder, group))
             balancer.daemon.program = program
             self.balancers[balancer] = [each.name for each in group]
         self.first = next(iter(self.balancers))
