@@ -15,12 +15,18 @@ def stock_agent(folder, key):
     return SerfAgent(free_address(), folder / "web", name="web", encrypt_key=key, settings=settings)
 
 
+def join(web, address):
+    """The balancer's agent responds to a join before it takes the member, which a stop may overtake."""
+    web.join_now(f"{address}:{GOSSIP_PORT}")
+    until(lambda: "web" in members_of(address), "the stock agent")
+
+
 @pytest.mark.parametrize("key", [KEY, None], ids=["key", "no-key"])
 def test_stock_agent_is_back_after_a_restart(tmp_path, key):
     address = free_address()
     with stock_agent(tmp_path, key) as web:
         with balancer_agent(tmp_path, address, key):
-            web.join_now(f"{address}:{GOSSIP_PORT}")
+            join(web, address)
         with balancer_agent(tmp_path, address, key):
             until(lambda: f"joining: [{web.gossip}]" in (tmp_path / "log").read_text(), "the join")
             until(lambda: "web" in members_of(address), "the stock agent")
@@ -29,7 +35,7 @@ def test_stock_agent_is_back_after_a_restart(tmp_path, key):
 def test_member_that_was_away_during_two_starts_is_joined_later(tmp_path):
     address, web = free_address(), stock_agent(tmp_path, KEY)
     with web, balancer_agent(tmp_path, address, KEY):
-        web.join_now(f"{address}:{GOSSIP_PORT}")
+        join(web, address)
     with balancer_agent(tmp_path, address, KEY):
         pass
     with balancer_agent(tmp_path, address, KEY), web:
