@@ -69,6 +69,18 @@ def of_requests(samples: Sequence[Sample]) -> Figures:
     }
 
 
+def of_median_trial(trials: Sequence[Figures]) -> Figures:
+    """Return the trial with the median `p99_s`, with the range of that figure and the failures of the worst trial."""
+    latencies = [float(trial["p99_s"]) for trial in trials]
+    median_trial = trials[latencies.index(median(latencies))]
+    return median_trial | {
+        "failed": max(int(trial["failed"]) for trial in trials),
+        "p99_lowest_s": min(latencies),
+        "p99_highest_s": max(latencies),
+        "trials": len(trials),
+    }
+
+
 def send_lag(samples: Sequence[Sample]) -> Figures:
     """Return the delay with which the load generator sent its requests: the 99th percentile."""
     return spread([sample.sent - sample.due for sample in samples], 0.99, prefix="send_lag_")

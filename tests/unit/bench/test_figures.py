@@ -14,6 +14,7 @@ from tools.bench.figures import (
     Figures,
     cpu_ms_per_event,
     median,
+    of_median_trial,
     of_requests,
     quantile,
     ratio,
@@ -292,3 +293,19 @@ def test_failed_load_generator_is_an_error() -> None:
 def test_memory_of_processes_is_added_up_field_by_field() -> None:
     rollups = "Rss:  9216 kB\nPss:  3072 kB\nPss_Anon:  1024 kB\nSwapPss:  512 kB\n" * 2
     assert (total_mib(rollups, "Pss"), total_mib(rollups, "Pss_Anon")) == (6, 2)
+
+
+def test_median_trial_has_the_failures_of_the_worst() -> None:
+    trials = [
+        {"p99_s": 0.14, "p50_s": 0.005, "failed": 0},
+        {"p99_s": 0.009, "p50_s": 0.001, "failed": 3},
+        {"p99_s": 0.011, "p50_s": 0.002, "failed": 1},
+    ]
+    assert of_median_trial(trials) == {
+        "p99_s": 0.011,
+        "p50_s": 0.002,
+        "failed": 3,
+        "p99_lowest_s": 0.009,
+        "p99_highest_s": 0.14,
+        "trials": 3,
+    }

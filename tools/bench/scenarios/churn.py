@@ -7,6 +7,9 @@ The processor time of a change is that of the process that follows the members, 
 without the time that it uses when nothing changes. That idle time is measured just before, over some seconds and with
 the same requests, because the same work takes more time on a busy machine. The requests of those seconds are not
 counted.
+
+The highest latencies of a contender vary tenfold between trials. So the figures are those of the trial with the median
+p99 among three, except for the failed requests, which are those of the worst trial.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from tools.bench.children import Traffic, wait_for_answers
-from tools.bench.figures import Figures, cpu_ms_per_event, of_requests, send_lag
+from tools.bench.figures import Figures, cpu_ms_per_event, of_median_trial, of_requests, send_lag
 from tools.bench.scenarios.scenario import Bench, Results, Scenario, cluster_of, for_each, log_failures, placed
 from tools.bench.waiting import wait_until
 
@@ -73,6 +76,12 @@ def _cost(before: _Reading, begin: _Reading, end: _Reading, changes: int) -> Fig
 
 
 def run(bench: Bench, contender_type: type[Contender]) -> Results:
+    """Make three trials, each in a new cluster."""
+    trials = [_trial(bench, contender_type) for _ in range(bench.of(3, 1))]
+    return {"churn": of_median_trial(trials)}
+
+
+def _trial(bench: Bench, contender_type: type[Contender]) -> Figures:
     """Measure for 12 seconds."""
     changes = bench.of(24, 6)
     with cluster_of(bench, _STAYING) as (cluster, nodes), placed(bench, contender_type, cluster, nodes) as contender:
@@ -90,7 +99,7 @@ def run(bench: Bench, contender_type: type[Contender]) -> Results:
             node.wait_gone()
     samples = [sample for sample in traffic.samples if sample.due >= begin.at]
     log_failures(bench, samples)
-    figures: Figures = {
+    return {
         **of_requests(samples),
         "reloads": end.reloads - begin.reloads,
         "pid_unchanged": end.pid == begin.pid,
@@ -99,7 +108,6 @@ def run(bench: Bench, contender_type: type[Contender]) -> Results:
         **send_lag(samples),
         "changes": changes,
     }
-    return {"churn": figures}
 
 
-SCENARIO = Scenario(words=("churn",), results=("churn",), runs=for_each(run))
+SCENARIO = Scenario(words=("churn",), results=("churn",), runs=for_each(run), limit_s=450)
