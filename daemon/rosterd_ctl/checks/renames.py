@@ -45,9 +45,8 @@ def _collisions(proposal: Proposal, service: Service, there: HostState, old: Con
             if not mount.holds_data or not before or not before.holds_data:
                 continue
             if (there.name, before.source) != (host.name, mount.source):
-                yield _data_left_behind(
-                    proposal, service, Removal(there, old), before.source, is_site=bool(shared_routes)
-                )
+                fact = _describe_left_data(proposal, service, Removal(there, old), mount.target)
+                yield _data_left_behind(proposal, service, Removal(there, old), fact, is_site=bool(shared_routes))
             elif old.is_running and not shared_routes:
                 yield _second_writer(proposal, service, host, old, mount.source)
 
@@ -61,8 +60,18 @@ def _way_to_rename_site(proposal: Proposal, old: Container) -> str:
     return way if proposal.request.is_rollback else f"keep the name {old.service}, or {way}"
 
 
-def _data_left_behind(proposal: Proposal, service: Service, old: Removal, source: str, *, is_site: bool) -> Finding:
-    fact = f"it would not get the data of {old.container.service}, {source} on {old.host.name}"
+def _describe_left_data(proposal: Proposal, service: Service, old: Removal, target: str) -> str:
+    """Return which data the service would not find at `target`, and where it mounts that data instead."""
+    source = old.container.mounts[target].source
+    fact = f"at {target} it would not get the data of {old.container.service}, {source} on {old.host.name}"
+    on_same_host = (host for host in proposal.hosts_of(service) if host.name == old.host.name)
+    mounts = (mount for host in on_same_host for mount in proposal.definitions.mounts(service, host))
+    if other_targets := [mount.target for mount in mounts if mount.source == source]:
+        return f"{fact}, which it mounts at {other_targets[0]}"
+    return fact
+
+
+def _data_left_behind(proposal: Proposal, service: Service, old: Removal, fact: str, *, is_site: bool) -> Finding:
     if is_site:
         return Finding(Check.RENAMED_SERVICE, service.name, fact, _way_to_rename_site(proposal, old.container))
     if proposal.request.is_rollback:

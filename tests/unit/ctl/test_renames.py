@@ -122,6 +122,16 @@ def test_rename_with_another_target_is_as_any_rename(empty, mount):
     assert (databases(empty), empty.clashes) == (["postgres"], [])
 
 
+@pytest.mark.parametrize("is_moved", [False, True])
+def test_rename_with_other_data_at_the_old_target_is_refused_and_names_the_targets(world, is_moved):
+    rename(world, "db", "postgres")
+    moved = [NAMED_VOLUME | {"target": "/other"}] if is_moved else []
+    world.services["postgres"]["volumes"] = [FOLDER | {"target": NAMED_VOLUME["target"]}, *moved]
+    refusal = ends(world.deploy(), 2, "[renamed-service]", f"at {NAMED_VOLUME['target']} ")
+    assert ("/other" in refusal.output) is is_moved
+    assert databases(world) == ["db"]
+
+
 def test_database_of_plain_compose_is_a_rival_of_its_new_name(empty):
     empty.web1.docker.create_volume("shop_db")
     add_foreign(empty, "postgres", {"/other": ("shop_db", True)})
