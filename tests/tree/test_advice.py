@@ -85,7 +85,7 @@ def advised() -> set[advice.Command]:
     """Return the named commands, and those of all calls, with a sample for each variable."""
     commands = {value for value in vars(advice).values() if isinstance(value, advice.Command)}
     for source in SOURCES.values():
-        for node in ast.walk(ast.parse(source)) if "from rosterd_node import advice" in source else ():
+        for node in ast.walk(ast.parse(source)) if "from rosterd_node.shared import advice" in source else ():
             match node:
                 case ast.Call(ast.Attribute(ast.Name("advice"), function), arguments) if function != "Command":
                     words = [word.value if isinstance(word, ast.Constant) else "sample" for word in arguments]

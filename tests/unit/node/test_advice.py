@@ -52,5 +52,5 @@ def test_each_container_mounts_a_mark(definition: containers.Definition) -> None
 
 
 def test_text_has_the_spelling_of_its_process() -> None:
-    program = [sys.executable, "-c", "from rosterd_node import advice; print(f'{advice.STATUS}')"]
+    program = [sys.executable, "-c", "from rosterd_node.shared import advice; print(f'{advice.STATUS}')"]
     assert subprocess.check_output(program, env=os.environ | {setups.BY_ROSTERCTL: "1"}) == b"rosterctl status\n"
