@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
 
 from rosterd.members.table import Table
 from rosterd.model import ServerKey, Status, member_of
@@ -20,18 +20,25 @@ class GuardMemory:
         self.forgotten = frozenset[ServerKey]()
         self.written_off = frozenset(written_off)
         self._down: Mapping[ServerKey, None] = {}
+        self._missing = frozenset[ServerKey]()
+        """The servers that were down when HAProxy last had them, and that the last good decision still has."""
         self._is_cut_off = False
 
-    def see_checks(self, down: Mapping[ServerKey, None], now: float) -> None:
+    def see_checks(
+        self, down: Mapping[ServerKey, None], now: float, is_missing: Callable[[ServerKey], bool] = lambda _: False
+    ) -> None:
         """Note since when each server is down. Unknown health is a break, as after a restart of HAProxy.
 
         So is a time in which this balancer was cut off: when that ends, the servers come up one after the other.
+        A server that `is_missing` in HAProxy stays down. An edit on trial has removed it, and would add it again.
         """
         if self._is_cut_off:
             down = {}
         changed = changed_keys(self._down, down)
         began = {key: now for key in changed if key in down}
-        self.down_since = with_changes(self.down_since, began, changed - began.keys())
+        unlisted = self._missing.union(changed) - began.keys()
+        self._missing = frozenset() if self._is_cut_off else frozenset(filter(is_missing, unlisted))
+        self.down_since = with_changes(self.down_since, began, unlisted - self._missing)
         self._down = down
 
     def forget(self, machine: str, served: ServersByBackend, table: Table, enabled: Container[ServerKey] = ()) -> bool:

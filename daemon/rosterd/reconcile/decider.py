@@ -259,7 +259,7 @@ class Decider:
             revision.beside(members.balancers, self.own_address).closing(self.in_maintenance).steered(self.steering)
         )
         self._note_history(now)
-        self._guard.see_checks(haproxy.down, now)
+        self._guard.see_checks(haproxy.down, now, self._is_missing)
         limits = self._rollout.last_good_or_candidate.settings.policy
         self._override_is_decided = self._guard_overridden
         return revision, PolicyInput(
@@ -284,6 +284,12 @@ class Decider:
             answered=haproxy.answered,
             refused=revision.table.barred,
         )
+
+    def _is_missing(self, key: ServerKey) -> bool:
+        """Return whether HAProxy runs without a server of the last good decision."""
+        (service, name), running = key, self._haproxy.running
+        is_served = name in self.served.get(service, ())
+        return is_served and running is not None and name not in running.backends.get(service, ())
 
     def _serving_static(self) -> StaticEndpoints:
         running, good = self._haproxy.running, self._last_good_outcome

@@ -9,9 +9,10 @@ from rosterd.policy.guard_memory import GuardMemory
 from rosterd.reconcile.guard_file import FILE, GuardFile
 from rosterd.system.state_writer import StateWriters
 from tests.simulation.laws import serving
-from tests.simulation.manner import Manner
+from tests.simulation.manner import TEMPLATE, Manner
 from tests.simulation.world import Node, World, record_of, world
 from tests.support.deciding import HOLD, LONGEST, Balancer, web
+from tests.support.loop import blueprint
 
 SURVIVORS = {"web-1", "web-2"}
 ENDED = {f"web-{number}" for number in range(3, 8)}
@@ -214,3 +215,27 @@ def test_name_of_a_docker_host_means_its_containers():
     assert not memory.forget("app", lines, balancer.table)
     assert memory.forget("h1", lines, balancer.table)
     assert memory.forgotten == {("nodes", "web-1")}
+
+
+@pytest.mark.parametrize(
+    ("returned", "answering", "max_hold_s"),
+    [(set(), set(), 2.0), (set(), {"web-3"}, 2.0), (ENDED - {"web-3"}, set(), LONGEST)],
+    ids=["all dead", "one answers", "no guard"],
+)
+async def test_dead_servers_that_an_edit_of_the_holds_removes_do_not_return(fleet, returned, answering, max_hold_s):
+    for name in returned:
+        fleet.cluster.change(name, status="alive")
+    for name in returned | answering:
+        del fleet.cluster.failures[name]
+    await gossip(fleet, 4.0)
+    assert servers(fleet) == SURVIVORS | ENDED
+
+    edit = {"hold_s": 1.0, "max_hold_s": max_hold_s, "stable_addresses": True}
+    policy = MANNER.settings.policy.model_copy(update=edit)
+    shorter = MANNER.settings.model_copy(update={"policy": policy})
+    with capture_logs() as logs:
+        fleet.balancers[0].loop.rollout.propose(blueprint(shorter, template=TEMPLATE))
+        await fleet.pass_time(SOON_S)
+    changes = [change for line in logs for change in line.get("changes", ())]
+    assert [change for change in changes if "added" in change] == []
+    assert (servers(fleet), bool(guard(fleet))) == (SURVIVORS | returned | answering, bool(answering))
