@@ -337,6 +337,7 @@ def test_last_release_is_replaced_after_a_refusal_and_two_interruptions(lab, tmp
     balancer.until_one_container()
 
 
+@pytest.mark.release
 def test_first_released_script_installs_this_image(lab, tmp_path):
     balancer = released_balancer(lab, install(FIRST_WITH_SCRIPT, tmp_path))
     web1 = WebMachine(lab, "web1", balancer.key, [balancer.host])
