@@ -181,9 +181,9 @@ def markdown(report: Report) -> str:
     machine = about["machine"]
     python, haproxy, serf = (about[name]["version"] for name in ("python", "haproxy", "serf"))
     run = (
-        f"All figures are from one run, on {machine['cores']} cores "
+        f"The figures of a scenario are from one run, on {machine['cores']} cores "
         f"({machine['cpu']}) with {machine['memory_gb']} GB of memory. Outside the containers, it used "
-        f"Python {python}, HAProxy {str(haproxy).split()[2]} and Serf {serf}."
+        f"Python {str(python).rpartition('.')[0]}, HAProxy {str(haproxy).split()[2]} and Serf {serf}."
     )
     parts = [(title, introduction, _comparison(report, rows)) for title, introduction, rows in COMPARISONS]
     parts.append(("Throughput on one core", _THROUGHPUT, _throughput(report)))
