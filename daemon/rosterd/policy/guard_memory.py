@@ -30,7 +30,7 @@ class GuardMemory:
         """Note since when each server is down. Unknown health is a break, as after a restart of HAProxy.
 
         So is a time in which this balancer was cut off: when that ends, the servers come up one after the other.
-        A server that `is_missing` in HAProxy stays down. An edit on trial has removed it, and would add it again.
+        A server that `is_missing` in HAProxy stays down, or an edit on trial that has removed it would add it again.
         """
         if self._is_cut_off:
             down = {}
