@@ -568,5 +568,8 @@ class Planner:
             return "left alone by a rollback"
         if self._is_current(service):
             return "unchanged"
+        deploy = rosterctl("deploy", service.name)
+        if service.kind is not Kind.MIGRATION and not any(host.of(service.name) for host in self._hosts):
+            return f"has no container: {deploy} starts it"
         effect = "replaces its container" if service.kind is Kind.DATA else "applies the change"
-        return f"differs, and stays as it is: {rosterctl('deploy', service.name)} {effect}"
+        return f"differs, and stays as it is: {deploy} {effect}"

@@ -52,6 +52,14 @@ def test_data_service_changes_only_when_named(running):
     assert running.plan().steps[0].action is Action.RESUME
 
 
+def test_plan_speaks_of_a_replacement_only_where_there_is_a_container(running):
+    running.rebuild("postgres")
+    running.services["cache"] = {"image": "postgres", "volumes": [volume("media", "/pg")]}
+    left = running.plan("web").left
+    assert {name for name, reason in left.items() if "replaces" in reason} == {"db"}
+    assert "`rosterctl deploy cache` starts" in left["cache"]
+
+
 def test_missing_dependency_starts_before_the_site(running):
     running.services["cache"] = {"image": "postgres", "x-rosterd": {"hosts": ["web1", "web2"]}}
     running.services["web"]["depends_on"]["cache"] = {"condition": "service_started"}
