@@ -6,6 +6,8 @@ import asyncio
 import contextlib
 import csv
 import http.client
+import os
+import signal
 import socket
 import threading
 import time
@@ -45,6 +47,7 @@ from rosterd.reconcile.planning import probes
 from rosterd.reconcile.planning.diff import PlanningContext, compare
 from rosterd.reconcile.state import HAProxyState
 from rosterd.settings import ProxySettings, ServiceSettings
+from testbed.frozen import freeze
 from testbed.haproxy_process import HAProxyProcess, running_haproxy, version_under_test
 from testbed.loopback import free_address
 from testbed.shipped import SHIPPED_SOURCE
@@ -692,3 +695,20 @@ async def test_probe_passes_in_maintenance_and_keeps_rising(checking: Subject, w
     assert shown["srv_admin_state"] == "1"
     if version_of((await observe(runtime)).version) < (3, 1):  # later versions start a check at full health
         assert int(shown["srv_check_health"]) < int(options[options.index("rise") + 1])
+
+
+@pytest.mark.parametrize(
+    "ask", [observe, partial(carry_out, actions=[SetWeight("nodes", "web1", 5)])], ids=["poll", "set"]
+)
+async def test_haproxy_survives_questions_that_were_given_up(tmp_path: Path, ask) -> None:
+    """3.2.26 crashes after a client has disconnected within `show servers state`."""
+    with running_haproxy(tmp_path, "server-template web 3000 127.0.0.1:1") as haproxy:
+        (worker,) = haproxy.workers()
+        for _ in range(6):
+            freeze(worker)
+            with pytest.raises(ProxyError):
+                await ask(HAProxySocket(haproxy.runtime_socket, 0.05))
+            await asyncio.sleep(0)  # the transport closes in the next turn of the loop
+            os.kill(worker, signal.SIGCONT)
+            assert haproxy.ask("show servers state").endswith("\n\n")
+        assert haproxy.workers() == {worker}

@@ -178,7 +178,7 @@ async def test_member_behaves_as_a_line(twins, balancer, agents):
     await compare(READY, twins.early)
     await asyncio.to_thread(balancer.restart_daemon)
     await asyncio.to_thread(balancer.wait_ready)
-    assert haproxy.workers() == {worker}, balancer.daemon.events("proxy.reloaded")
+    assert haproxy.workers() == {worker}, str(balancer.daemon.events("proxy.reloaded"))
 
     await asyncio.to_thread(join, "late", twins.late)
     await asyncio.to_thread(balancer.wait_other_worker, worker)

@@ -3,6 +3,9 @@
 The caller gets the complete response or `ProxyUnreachable`. A response ends when HAProxy closes the connection, which
 the master does only after the client's half-close; a batch ends with `quit` instead. The response is read while the
 request is still being written, because HAProxy stops reading when its output is not consumed.
+
+A caller that gives up disconnects, so that HAProxy drops the remaining commands. But nobody may disconnect within
+`show servers state` (see `late_answers`), so that query never shares a connection with commands.
 """
 
 from __future__ import annotations
@@ -18,8 +21,10 @@ from typing import cast
 
 from rosterd.errors import ProxyUnreachable
 from rosterd.model import Action, Running
+from rosterd.proxy import late_answers
 from rosterd.proxy.runtime_api import worker as replies
 from rosterd.proxy.runtime_api.actions import Result, batch, commands_of, result_of, split_replies
+from rosterd.proxy.runtime_api.servers_state import SHOW_SERVERS
 from rosterd.proxy.runtime_api.worker import PartialQuery
 from rosterd.system.event_loop import in_thread
 
@@ -129,6 +134,7 @@ class _Exchange(asyncio.Protocol):
         self._request = request
         self._received = bytearray()
         self._transport: asyncio.Transport | None = None
+        self._has_ended = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
@@ -151,7 +157,13 @@ class _Exchange(asyncio.Protocol):
         del self._received[:end]
         return lines
 
+    def eof_received(self) -> None:
+        self._has_ended = True
+
     def connection_lost(self, exc: Exception | None) -> None:
+        is_abandoned = exc is None and not self._has_ended and len(self._received) <= MAX_ANSWER
+        if is_abandoned and SHOW_SERVERS in self._request.text and self._transport is not None:
+            late_answers.read_to_end(self._transport.get_extra_info("socket").dup, MAX_ANSWER)
         if self.response.done():
             return
         if exc is None:
@@ -179,16 +191,15 @@ async def carry_out(
     `ProxyGarbled`: any number of the actions may have run.
     """
     commands = list(commands_of(actions))
-    queries = (some.question if some else then).split(";")
+    queries = some.question.split(";") if some else []
     response = await socket.ask_batch([line for _, line in commands] + queries)
     replies_by_action: list[list[str]] = [[] for _ in actions]
     for (position, _), reply in zip(commands, response, strict=False):
         replies_by_action[position].append(reply)
     results = tuple(map(result_of, actions, replies_by_action))
     text = "".join(f"{reply}\n\n" for reply in response[len(commands) :])
-    if some is None:
-        return results, await parsed(text)
-    return results, some.running_by(text) or await observe(socket, then)
+    running = some.running_by(text) if some else None
+    return results, running or await observe(socket, then)
 
 
 async def observe(socket: HAProxySocket, request: str = replies.OBSERVE, some: PartialQuery | None = None) -> Running:
