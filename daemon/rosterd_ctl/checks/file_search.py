@@ -177,7 +177,8 @@ class _Search:
 
     def _is_in_start(self, moment: float, began_at: float) -> bool:
         """Return whether a moment belongs to a start of the container, which ends with its release."""
-        return began_at <= moment <= began_at + START_S and not began_at < self._released_at < moment
+        latest = moment + 1 if moment.is_integer() else moment  # `docker cp` and tar cut off the fraction
+        return began_at <= moment <= began_at + START_S and not began_at < self._released_at < latest
 
     @cached_property
     def _created_at(self) -> float:

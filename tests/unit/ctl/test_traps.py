@@ -9,6 +9,8 @@ from requests import ReadTimeout
 from rosterd_ctl.checks.file_search import MAX_FILES, START_S
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.commands.stored_files import LIMIT_S
+from rosterd_node.lock.protocol import HISTORY
+from tests.simulation.releases.container_files import status_response
 from tests.simulation.releases.world import UPLOADS, Accident, World
 from tests.unit.ctl.world import port
 
@@ -93,6 +95,21 @@ def test_folders_that_were_written_after_the_start_are_named(world):
     world.services["web"]["volumes"] = [UPLOADS]
     for command in (world.deploy(is_dry_run=True), world.restart()):
         assert warned(command, ": /blog, /templates, /uploads2 [lost-files]") == {"web"}
+
+
+@pytest.mark.parametrize(("stored_s", "is_named"), [(9, False), (10.25, False), (10.75, True), (10, True)])
+def test_start_ends_with_its_release_and_a_whole_second_may_lie_after_it(world, stored_s, is_named):
+    def head(url, params, **options):
+        if params["path"].endswith(HISTORY):
+            return status_response({HISTORY: second + 10.5}, HISTORY)
+        return usual_head(url, params, **options)
+
+    world.deploy()
+    (container,) = world.web1.docker.running("web")
+    second = int(container.started_at)
+    container.files["/uploads/a.png"] = second + stored_s
+    usual_head, world.web1.docker.head = world.web1.docker.head, head
+    assert ("lost-files" in world.down(is_dry_run=True).ids) == is_named
 
 
 def test_file_beside_the_code_is_named_and_not_its_folder(world):
