@@ -194,7 +194,13 @@ def test_ready_waits_for_a_node_to_join_and_names_the_failed_check(cluster: Clus
 
     server.break_checks()
     last = cluster.run("ready", "web1", "--wait", "3", code=10).splitlines()[-1]
-    assert "nodes: health check failed: GET /check returned 503" in last
+    assert "nodes: health check failed: GET /check" in last
+
+    # HAProxy shows no status while a check runs. Then the message has the one that the daemon has read before.
+    reason = "health check failed: GET /check returned 503"
+    balancer.until(lambda: reason in json.dumps(balancer.daemon.status()), "the daemon to read the status")
+    last = cluster.run("ready", "web1", "--wait", "3", code=10).splitlines()[-1]
+    assert f"nodes: {reason}" in last
 
 
 def test_check_from_before_the_command_does_not_count(cluster: Cluster) -> None:
