@@ -58,16 +58,19 @@ class GuardMemory:
     def follow(self, before: Decision, decision: Decision, table: Table) -> None:
         """Take a decision that has replaced the one `before`."""
         self._is_cut_off = bool(decision.guard) and not decision.trusts_checks
-        if decision.guard and any(_needs_guard(hold, decision, table) for hold in decision.held):
-            machines = self.written_off.union(self._given_up(before, decision))
-            if machines:  # one that has a port left counts by that
-                machines -= {(hold.service, member_of(hold.name)) for hold in decision.held}
-            self.written_off = frozenset(key for key in machines if _is_away(key[1], table))
-        else:
-            self.written_off = frozenset()  # no server is left that they could protect
+        self.written_off = self.written_off_after(before, decision, table)
         self.forgotten = frozenset(
             key for key in self.forgotten if _has(decision, key) and not _is_alive(key[1], table)
         )
+
+    def written_off_after(self, before: Decision, decision: Decision, table: Table) -> frozenset[ServerKey]:
+        """Return the machines that are written off once the decision has replaced the one `before`."""
+        if not decision.guard or not any(_needs_guard(hold, decision, table) for hold in decision.held):
+            return frozenset()  # no server is left that they could protect
+        machines = self.written_off.union(self._given_up(before, decision))
+        if machines:  # one that has a port left counts by that
+            machines -= {(hold.service, member_of(hold.name)) for hold in decision.held}
+        return frozenset(key for key in machines if _is_away(key[1], table))
 
     def _given_up(self, before: Decision, decision: Decision) -> Iterator[ServerKey]:
         """Yield service and member of each dead or forgotten server that the decision has removed."""

@@ -24,7 +24,19 @@ from rosterd.config.revision import is_of_revision
 from rosterd.config.rollout import LOOK_EVERY_S, EditRollout
 from rosterd.errors import ProxyError, ReloadPostponed, TemplateError
 from rosterd.members.table import Table
-from rosterd.model import Action, AddServer, Desired, Nothing, Plan, Reload, Running, Runtime, Server, member_of
+from rosterd.model import (
+    Action,
+    AddServer,
+    Desired,
+    Nothing,
+    Plan,
+    Reload,
+    Running,
+    Runtime,
+    Server,
+    ServerKey,
+    member_of,
+)
 from rosterd.model.layered import changed_keys
 from rosterd.policy import ServersByBackend
 from rosterd.policy.guard_memory import GuardMemory
@@ -394,11 +406,18 @@ class Reconciler:
                 self.observer.note_desired(proven)
                 for service, name in proven.view.forgotten:  # a manual state becomes a note only as its server goes
                     self.haproxy.manual.notes.end(member_of(name), (service,))
-            await self._deps.guard_file.keep(self._guard.written_off)
             removed = removed_services(self.membership.table, self.catalog.claims)
             self._certificates.want(proven.revision.settings, proven.revision.services, removed)
             self._deps.record(proven, now)
+        await self._deps.guard_file.keep(self._written_off(goal))
         return goal
+
+    def _written_off(self, goal: Goal) -> frozenset[ServerKey]:
+        """Return the machines to store, also those of an edit on trial: it removes servers before it is proven."""
+        guard, before, edited = self._guard, self.decider.decision, goal.outcome
+        if not goal.is_on_trial or before is None:
+            return guard.written_off
+        return guard.written_off | guard.written_off_after(before, edited.decision, edited.table)
 
     # --- plan ------------------------------------------------------------------------------------------------------
 

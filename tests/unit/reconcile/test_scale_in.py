@@ -52,6 +52,13 @@ def forget(fleet: World, name: str) -> bool:
     return fleet.balancers[0].loop.reconciler.forget_machine(name)
 
 
+def shorten_holds(fleet: World, max_hold_s: float, addition: str = "") -> None:
+    edit = {"hold_s": 1.0, "max_hold_s": max_hold_s, "stable_addresses": True}
+    policy = MANNER.settings.policy.model_copy(update=edit)
+    shorter = MANNER.settings.model_copy(update={"policy": policy})
+    fleet.balancers[0].loop.rollout.propose(blueprint(shorter, addition, template=TEMPLATE))
+
+
 async def test_dead_servers_go_at_the_longest_hold_despite_a_reload(fleet):
     await fleet.pass_time(LONGEST - 3 * SOON_S)
     fleet.balancers[0].haproxy.execute("reload")
@@ -230,12 +237,37 @@ async def test_dead_servers_that_an_edit_of_the_holds_removes_do_not_return(flee
     await gossip(fleet, 4.0)
     assert servers(fleet) == SURVIVORS | ENDED
 
-    edit = {"hold_s": 1.0, "max_hold_s": max_hold_s, "stable_addresses": True}
-    policy = MANNER.settings.policy.model_copy(update=edit)
-    shorter = MANNER.settings.model_copy(update={"policy": policy})
     with capture_logs() as logs:
-        fleet.balancers[0].loop.rollout.propose(blueprint(shorter, template=TEMPLATE))
+        shorten_holds(fleet, max_hold_s)
         await fleet.pass_time(SOON_S)
     changes = [change for line in logs for change in line.get("changes", ())]
     assert [change for change in changes if "added" in change] == []
     assert (servers(fleet), bool(guard(fleet))) == (SURVIVORS | returned | answering, bool(answering))
+
+
+async def test_guard_outlasts_a_restart_just_after_an_edit_has_removed_the_dead_servers(fleet):
+    (balancer,) = fleet.balancers
+    del fleet.cluster.failures["web-3"]
+    await gossip(fleet, 4.0)
+    shorten_holds(fleet, 2.0)
+    for _ in range(20):
+        await balancer.loop.turns(1)
+        if servers(fleet) == SURVIVORS | {"web-3"}:
+            break
+    assert servers(fleet) == SURVIVORS | {"web-3"}
+
+    await balancer.stop()
+    await fleet.pass_time(2 * LONGEST)
+    assert serving(balancer) == SURVIVORS | {"web-3"}
+    assert guard(fleet).startswith("5 of 7 ")
+
+
+async def test_rejected_edit_of_the_holds_writes_no_machine_off(fleet):
+    (balancer,) = fleet.balancers
+    del fleet.cluster.failures["web-3"]
+    await gossip(fleet, 4.0)
+    shorten_holds(fleet, 2.0, "    bogus\n")
+    await fleet.pass_time(SOON_S)
+    assert balancer.loop.rollout.rejected
+    assert not GuardFile(balancer.loop.directory, StateWriters()).read()
+    assert servers(fleet) == SURVIVORS | ENDED
