@@ -192,15 +192,13 @@ def test_ready_waits_for_a_node_to_join_and_names_the_failed_check(cluster: Clus
     assert waiting.wait(120) == 0
     assert balancer.answering() == {server.address}
 
-    server.break_checks()
-    last = cluster.run("ready", "web1", "--wait", "3", code=10).splitlines()[-1]
-    assert "nodes: health check failed: GET /check" in last
+    def names_the_failed_check() -> bool:
+        last = cluster.run("ready", "web1", "--wait", "3", code=10).splitlines()[-1]
+        return "nodes: health check failed: GET /check returned 503" in last
 
-    # HAProxy shows no status while a check runs. Then the message has the one that the daemon has read before.
-    reason = "health check failed: GET /check returned 503"
-    balancer.until(lambda: reason in json.dumps(balancer.daemon.status()), "the daemon to read the status")
-    last = cluster.run("ready", "web1", "--wait", "3", code=10).splitlines()[-1]
-    assert f"nodes: {reason}" in last
+    server.break_checks()
+    # The last line is from one look. It has no status while a check runs, and no verdict while HAProxy stalls.
+    balancer.until(names_the_failed_check, "the last line to name the failed check")
 
 
 def test_check_from_before_the_command_does_not_count(cluster: Cluster) -> None:
