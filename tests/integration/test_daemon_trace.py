@@ -34,7 +34,7 @@ def test_all_events_of_a_change_have_one_trace(balancer: Balancer) -> None:
     node = balancer.add_web()
     balancer.wait_served(node)
     node.agent.set_tags(weight="50")
-    balancer.until(lambda: (balancer.daemon.server(node.name) or {}).get("weight") == 50, "its new weight")
+    balancer.daemon.wait_event("servers.changed", mark, changes=[f"nodes/{node.name} weight 50"])
     joined = balancer.daemon.wait_event("member.joined", mark, member=node.name)
     changes = [
         line
