@@ -63,6 +63,26 @@ def test_old_version_is_the_measure_without_any_visitor(cluster, new, old, expec
     assert expected.old_failure in found.old_failure
 
 
+@pytest.mark.parametrize(
+    ("old", "failure"), [({}, ""), ({"GET /": 500}, "to GET / it gives 500, and gave 200 before its stop")]
+)
+def test_stopped_server_that_still_counts_as_up_does_not_speak_for_the_old_version(cluster, old, failure):
+    rare_checks = DECLARED | {"declared": [{"hosts": ["*"], "check": {"interval_s": 600}}]}
+    [balancer], site = cluster(settings=rare_checks, replicas=1)
+    site.removed_members_leave = False
+
+    def is_up(name):
+        server = balancer.running().backends["shop"].get(name)
+        return server is not None and server.up and server.checked
+
+    def restore():
+        restored = site.start("1", old, number=1)
+        balancer.until(lambda: is_up(restored.name), "its first check")
+
+    answer, messages = release(site, lambda: site.start("2", {"GET /": 400}), restore)
+    assert (answer.exit_code, answer.aftermath.old_failure) == (1, failure), messages
+
+
 def test_the_pause_waits_for_running_writes_but_not_for_reads_or_later_writes(cluster):
     [balancer], site = cluster(replicas=1, statuses={"GET /events": "hang"})
     statuses = []

@@ -179,12 +179,18 @@ class TrialRequests:
 
     async def _rehearse_old(self, watch: DeployWatch, service: ServiceSettings, path: str) -> Tried:
         before = watch.old_visits.get((service.name, path))
-        if (server := next(self._servers(watch, service, Side.OLD), None)) is None:
+        servers = list(self._servers(watch, service, Side.OLD))
+        if not servers:
             return Tried(NO_RESPONSE, NO_RESPONSE)
-        if _is_single_request(watch, path):
-            visit = Visit(await self._status(watch, service, server, path))
-        else:
-            visit = await self._visit(watch, service, server, path, _patience_s(before))
+
+        async def visit_to(server: Server) -> Visit:
+            if _is_single_request(watch, path):
+                return Visit(await self._status(watch, service, server, path))
+            return await self._visit(watch, service, server, path, _patience_s(before))
+
+        # After an undo, a server that was stopped may still count as up beside its successor.
+        asked = servers if Subject.of(watch.switch) is Subject.OLD_AGAIN else servers[:1]
+        visit = await _first_with_response([asyncio.create_task(visit_to(server)) for server in asked])
         if Subject.of(watch.switch) is Subject.OLD:  # else its stop may have cut the visit short
             watch.old_visits[service.name, path] = visit
         return compare_with_itself(path, before, visit)
@@ -221,6 +227,18 @@ class TrialRequests:
             if is_served(status) or status == 401:  # an application may lock its owner out after failed logins
                 break
         return status
+
+
+async def _first_with_response(visits: Sequence[asyncio.Task[Visit]]) -> Visit:
+    """Return the first of these visits that gets a response, or else the last. The others are cancelled."""
+    try:
+        for task in visits[:-1]:
+            if (visit := await task).status != NO_RESPONSE:
+                return visit
+        return await visits[-1]
+    finally:
+        for task in visits:
+            task.cancel()
 
 
 async def _needs_https(watch: DeployWatch, service: ServiceSettings, server: Server, status: int) -> bool:
