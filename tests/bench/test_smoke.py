@@ -14,7 +14,7 @@ import pytest
 from rosterd import __version__
 from testbed.loopback import free_address
 from testbed.serf_agent import SerfAgent
-from tests.compat.releases import NINTH
+from tests.compat.releases import V0_8
 from tools.bench.children import Traffic, WebFarm, wait_for_answers
 from tools.bench.contenders.rosterd import Rosterd
 from tools.bench.samples import Outcome
@@ -85,12 +85,12 @@ def test_report_has_all_scenarios_with_plausible_figures(tmp_path: Path) -> None
 
 def test_release_is_measured_beside_the_tree_with_its_own_code(tmp_path: Path) -> None:
     report = tmp_path / "report.json"
-    bench = start(report, SCENARIO="idle", BENCH_RELEASE=NINTH)
+    bench = start(report, SCENARIO="idle", BENCH_RELEASE=V0_8)
     output, _ = bench.communicate(timeout=WITHIN_S)
     assert bench.returncode == 0, output
     results = json.loads(report.read_text(encoding="utf-8"))["idle"]
     versions = {name: figures["version"] for name, figures in results.items()}
-    assert versions == {"rosterd": __version__, f"rosterd 0.8.0 ({NINTH})": "0.8.0"}
+    assert versions == {"rosterd": __version__, f"rosterd 0.8.0 ({V0_8})": "0.8.0"}
 
 
 def test_trial_is_repeated_if_its_leave_is_lost(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -18,10 +18,18 @@ from testbed.serf_agent import SerfAgent
 from testbed.web_server import WebServer
 
 INTERFACES = Path(__file__).with_name("interfaces")
-FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = "0660f2d", "ed62265e", "3ddf5945", "d485f113", "d85450d5", "ffc7c621"
-SEVENTH, EIGHTH, NINTH, TENTH = "6f6d7b23", "355c8bc4", "93adad50", "123b0d65"
+V0_1 = "0660f2d"
+V0_1B = "ed62265e"  # the second release that calls itself 0.1.0
+V0_2 = "3ddf5945"
+V0_3 = "d485f113"
+V0_4 = "d85450d5"
+V0_5 = "ffc7c621"
+V0_6 = "6f6d7b23"
+V0_7 = "355c8bc4"
+V0_8 = "93adad50"
+V0_9 = "123b0d65"
 V0_10 = "e635cf7e"
-IN_ORDER = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH, V0_10
+IN_ORDER = V0_1, V0_1B, V0_2, V0_3, V0_4, V0_5, V0_6, V0_7, V0_8, V0_9, V0_10
 LAST = IN_ORDER[-1]
 COMMITS = sorted(file.stem for file in INTERFACES.glob("*.txt"))
 """To add a release, record its interface (interface.py), its exit codes (everyday.py), a project (freeze.py) and the

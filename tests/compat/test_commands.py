@@ -3,12 +3,12 @@
 import pytest
 
 from tests.compat.everyday import on_balancer, on_node, recorded_codes
-from tests.compat.releases import COMMITS, FIRST, PRESENT, SECOND, THIRD, sparing
+from tests.compat.releases import COMMITS, PRESENT, V0_1, V0_1B, V0_2, sparing
 
 DISAGREE = {
-    FIRST: {f"{scene}: rosterd {state} web1/nodes" for scene in ("running", "stopped") for state in ("drain", "ready")},
-    SECOND: {"stopped: rosterd roll true"},
-    THIRD: {"stopped: rosterd roll --dry-run true"},
+    V0_1: {f"{scene}: rosterd {state} web1/nodes" for scene in ("running", "stopped") for state in ("drain", "ready")},
+    V0_1B: {"stopped: rosterd roll true"},
+    V0_2: {"stopped: rosterd roll --dry-run true"},
 }
 """Steps in which the releases differ, and another one's code stands. The first took NODE/SERVICE for a node's name."""
 
@@ -35,14 +35,14 @@ def test_exit_codes_stay_beside_a_balancer_of_a_release(tmp_path, commit, releas
     results = on_balancer(tmp_path, PRESENT, release, only=recorded_codes(commit))
     assert len(results) > 15
     assert changed(results, commit) == []
-    if commit != FIRST:
+    if commit != V0_1:
         _, output = results["running: rosterd drain web1 --wait 30 --reason update"]
-        assert ("warning:" in output) == (commit == SECOND)
+        assert ("warning:" in output) == (commit == V0_1B)
 
 
-@pytest.mark.parametrize("commit", sparing(each for each in COMMITS if each != FIRST))  # which had no rosterd-node
+@pytest.mark.parametrize("commit", sparing(each for each in COMMITS if each != V0_1))  # which had no rosterd-node
 def test_exit_codes_of_a_node_stay_beside_a_balancer_of_a_release(tmp_path, commit, release):
     results = on_node(tmp_path, PRESENT, release, only=recorded_codes(commit))
     assert changed(results, commit) == []
     _, output = results["running: rosterd-node leave"]
-    assert output.count("warning:") == (commit == SECOND)
+    assert output.count("warning:") == (commit == V0_1B)

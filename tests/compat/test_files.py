@@ -16,7 +16,7 @@ from rosterd.system.state_writer import StateWriters
 from rosterd_node.member import join_token
 from testbed import forked_rosterd
 from tests.compat import interface
-from tests.compat.releases import COMMITS, FIRST, PRESENT, SECOND, THIRD, TREE, ShippedBalancer, recorded, sparing
+from tests.compat.releases import COMMITS, PRESENT, TREE, V0_1, V0_1B, V0_2, ShippedBalancer, recorded, sparing
 from tests.support.certificate import Certificate
 
 MEMBERS = [
@@ -24,7 +24,7 @@ MEMBERS = [
     for number, tags in enumerate([{}, {"port": "81"}, {"weight": "7"}, {"state": "drain"}, {"state": "maint"}], 1)
 ]
 
-each_release = pytest.mark.parametrize("commit", sparing(COMMITS, also=FIRST))
+each_release = pytest.mark.parametrize("commit", sparing(COMMITS, also=V0_1))
 
 
 def test_recorded_interface_is_that_of_the_release(commit, release):
@@ -67,7 +67,7 @@ def test_daemon_starts_from_the_last_good_template_of_the_other_version(tmp_path
         for following in (PRESENT, release):
             comment = f"# before {following.tree}"
             added = f"{comment}\n"
-            if commit not in {FIRST, SECOND, THIRD}:
+            if commit not in {V0_1, V0_1B, V0_2}:
                 added = f"{{% block sections %}}\n{added}{{% endblock %}}\n"
             balancer.edit_template((release.tree / "haproxy" / "haproxy.cfg.j2").read_text() + added)
             balancer.until(lambda comment=comment: kept.exists() and comment in kept.read_text(), "the copy")
@@ -83,20 +83,20 @@ def test_kept_template_with_included_files_is_read_in_both_directions(tmp_path, 
         "import asyncio, pathlib; from rosterd.config.good_template import GoodTemplate; "
         f"from rosterd.config.template import Part, Template; good = GoodTemplate(pathlib.Path('{tmp_path}'))"
     )
-    installed(SECOND).python("-c", f"{start}; asyncio.run(good.keep({template!r}))")
+    installed(V0_1B).python("-c", f"{start}; asyncio.run(good.keep({template!r}))")
     assert read_good_template(tmp_path) == template
     (tmp_path / "last-good.cfg.j2").unlink()
     asyncio.run(GoodTemplate(tmp_path, StateWriters()).keep(template))
-    assert installed(SECOND).python("-c", f"{start}; print(good.read() == {template!r})") == "True\n"
+    assert installed(V0_1B).python("-c", f"{start}; print(good.read() == {template!r})") == "True\n"
 
 
 def test_join_tokens_are_read_in_both_directions(installed):
     fields = ("192.0.2.1", "[2001:db8::1]:7946"), "A" * 43 + "=", 2_000_000_000
     start = f"from haproxy.node.join_token import *; token = Token{fields!r}"
-    old = installed(SECOND).python("-c", f"{start}; print(encode(token))")
+    old = installed(V0_1B).python("-c", f"{start}; print(encode(token))")
     assert join_token.decode(old, 0) == join_token.Token(*fields)
     new = join_token.encode(join_token.Token(*fields))
-    assert installed(SECOND).python("-c", f"{start}; print(decode({new!r}, 0) == token)") == "True\n"
+    assert installed(V0_1B).python("-c", f"{start}; print(decode({new!r}, 0) == token)") == "True\n"
 
 
 @pytest.mark.parametrize(("content", "cause"), [("2\n", "has format version 2"), ("two", "'two'")])
@@ -118,7 +118,7 @@ def test_newer_or_damaged_state_directory_is_refused_and_untouched(tmp_path, con
 @pytest.mark.parametrize(("edit", "is_restarted"), [("", True), ("no_such_key = 1\n", False)])
 def test_package_restarts_the_daemon_only_with_a_valid_configuration(tmp_path, installed, edit, is_restarted):
     """The script and the check are real; systemd and the change of user are replaced."""
-    with ShippedBalancer(tmp_path, installed(FIRST)) as balancer:
+    with ShippedBalancer(tmp_path, installed(V0_1)) as balancer:
         with balancer.daemon.settings_file.open("a") as file:
             file.write(edit)
         variables = " ".join(f"{key}='{value}'" for key, value in balancer.daemon.environ.items())

@@ -26,18 +26,18 @@ from testbed.receivers import webhook
 from testbed.serf_agent import SerfAgent
 from tests.compat.freeze_balancer import PREPARE_CONTAINER, ROTATED_KEY, container_environ
 from tests.compat.frozen_engine import FROZEN, lost_in
-from tests.compat.releases import NINTH, TENTH, V0_10, since
+from tests.compat.releases import V0_8, V0_9, V0_10, since
 from tests.support.balancer_agent import balancer_agent, members_of
 from tests.support.node_machine import KEY
 
 MEMBERS = {
-    NINTH: {"lb-8bbd14": "127.77.0.4:7946", "web1": "127.77.0.5:7946"},
-    TENTH: {"lb-89aef2": "127.77.47.4:7946", "web1": "127.77.47.5:7946"},
+    V0_8: {"lb-8bbd14": "127.77.0.4:7946", "web1": "127.77.0.5:7946"},
+    V0_9: {"lb-89aef2": "127.77.47.4:7946", "web1": "127.77.47.5:7946"},
     V0_10: {"lb-08f008": "127.77.106.4:7946", "web1": "127.77.106.5:7946"},
 }
 
-each_record = pytest.mark.parametrize("commit", since(NINTH))
-since_0_9 = pytest.mark.parametrize("commit", since(TENTH))
+each_record = pytest.mark.parametrize("commit", since(V0_8))
+since_0_9 = pytest.mark.parametrize("commit", since(V0_9))
 since_0_10 = pytest.mark.parametrize("commit", since(V0_10))
 each_snapshot = pytest.mark.parametrize("name", ["serf.snapshot", "serf-alone.snapshot"])
 
@@ -104,8 +104,8 @@ def test_snapshot_has_the_last_members(commit, name):
 def test_agent_finds_the_member_of_a_snapshot(tmp_path, name):
     address = free_address()
     with SerfAgent(free_address(), tmp_path / "web1", name="web1", encrypt_key=KEY) as web:
-        now = {MEMBERS[NINTH]["lb-8bbd14"]: f"{address}:7946", MEMBERS[NINTH]["web1"]: web.gossip}
-        lines = [line.split(" ") for line in recorded(NINTH, name).splitlines()]
+        now = {MEMBERS[V0_8]["lb-8bbd14"]: f"{address}:7946", MEMBERS[V0_8]["web1"]: web.gossip}
+        lines = [line.split(" ") for line in recorded(V0_8, name).splitlines()]
         snapshot = "".join(" ".join(now.get(word, word) for word in line) + "\n" for line in lines)
         (tmp_path / "snapshot").write_text(snapshot, encoding="utf-8")
         with balancer_agent(tmp_path, address, KEY):

@@ -27,7 +27,7 @@ from rosterd_ctl.state.history_format import parse_history, text_of
 from rosterd_ctl.state.survey import survey
 from rosterd_node.hosts.config import read_stored
 from tests.compat.frozen_engine import CHECKOUT, FROZEN, Record, content_of, frozen_engine, lost_in
-from tests.compat.releases import EIGHTH, NINTH, PRESENT, SEVENTH, SIXTH, TENTH, V0_10, since, sparing
+from tests.compat.releases import PRESENT, V0_5, V0_6, V0_7, V0_8, V0_9, V0_10, since, sparing
 from tests.support.plans import CheckedPlan
 
 pytestmark = pytest.mark.stored_data
@@ -35,11 +35,11 @@ pytestmark = pytest.mark.stored_data
 HOSTS = {"ssh://web1": "web1", "ssh://web2": "web2"}
 WIKI = "/var/lib/rosterctl/projects/wiki"
 HISTORY_IMPORTS = {
-    SIXTH: "from rosterd_ctl.history import history_in, text_of",
-    SEVENTH: "from rosterd_ctl.release.stored import history_in, text_of",
-    EIGHTH: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
-    NINTH: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
-    TENTH: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
+    V0_5: "from rosterd_ctl.history import history_in, text_of",
+    V0_6: "from rosterd_ctl.release.stored import history_in, text_of",
+    V0_7: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
+    V0_8: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
+    V0_9: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
     V0_10: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
 }
 
@@ -57,10 +57,10 @@ print(text_of(parse_ledger(sys.argv[1].encode(), "the record").with_late_copy("p
 """
 
 
-with_the_wiki = pytest.mark.parametrize("record", since(SEVENTH), indirect=True)
+with_the_wiki = pytest.mark.parametrize("record", since(V0_6), indirect=True)
 
 
-@pytest.fixture(scope="module", params=since(SIXTH))
+@pytest.fixture(scope="module", params=since(V0_5))
 def record(request):
     return FROZEN / request.param
 
@@ -210,7 +210,7 @@ def test_printed_history_keeps_its_fields(tmp_path, record, engines):
         ("leave --on {web1} --on {web2}", 2),
     ],
 )
-@pytest.mark.parametrize("record", sparing(since(SIXTH)), indirect=True)
+@pytest.mark.parametrize("record", sparing(since(V0_5)), indirect=True)
 def test_exit_codes_stay(tmp_path, installed, record, engines, arguments, exit_code):
     """tests/e2e/test_upgrade.py has the commands that change something."""
     for release in (installed(record.name), PRESENT):
@@ -247,7 +247,7 @@ def test_ledger_opens_whole(record):
 
 def test_ledger_keeps_the_late_copies_of_a_release(installed):
     """No recorded project has one, so the code of 0.9.0 adds it to a recorded ledger."""
-    content = installed(TENTH).python("-c", ADD_LATE_COPY, wiki_file(FROZEN / NINTH, "ledger.json"))
+    content = installed(V0_9).python("-c", ADD_LATE_COPY, wiki_file(FROZEN / V0_8, "ledger.json"))
     read = ledger.parse_ledger(content.encode(), "the record")
     assert read.attempt.late_copies == {"pages": ("wiki_uploads on web1",)}
     assert lost_in(json.loads(ledger.text_of(read)), json.loads(content)) == []

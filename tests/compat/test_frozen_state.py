@@ -15,20 +15,20 @@ from rosterd.serf.missing_search import MissingSearch
 from rosterd.system.state_writer import StateWriters
 from rosterd_node.hosts import config, twins
 from tests.compat.frozen_engine import FROZEN
-from tests.compat.releases import EIGHTH, NINTH, TENTH, V0_10, since
+from tests.compat.releases import V0_7, V0_8, V0_9, V0_10, since
 
 pytestmark = pytest.mark.stored_data
 
 ADMISSIONS = {
-    EIGHTH: {
+    V0_7: {
         "web1": twins.Admission(number=1798729991, address="10.213.112.11"),
         "web2": twins.Admission(number=1798729997, address="10.213.112.12"),
     },
-    NINTH: {
+    V0_8: {
         "web1": twins.Admission(number=1798767583, address="10.213.81.11"),
         "web2": twins.Admission(number=1798767591, address="10.213.81.12"),
     },
-    TENTH: {
+    V0_9: {
         "web1": twins.Admission(number=1798872938, address="10.213.152.11"),
         "web2": twins.Admission(number=1798872946, address="10.213.152.12"),
     },
@@ -39,7 +39,7 @@ ADMISSIONS = {
 }
 
 
-@pytest.fixture(params=since(EIGHTH))
+@pytest.fixture(params=since(V0_7))
 def commit(request):
     return request.param
 

@@ -6,10 +6,10 @@ import pytest
 
 from tests.compat.releases import (
     COMMITS,
-    FIFTH,
-    FOURTH,
     PRESENT,
-    SECOND,
+    V0_1B,
+    V0_3,
+    V0_4,
     ShippedBalancer,
     since,
     sparing,
@@ -51,7 +51,7 @@ def test_balancer_of_a_release_drains_a_new_node(tmp_path, release):
     check_states(tmp_path, release, [PRESENT])
 
 
-@pytest.mark.parametrize("commit", sparing([SECOND, *since(FIFTH)]))
+@pytest.mark.parametrize("commit", sparing([V0_1B, *since(V0_4)]))
 def test_balancers_of_two_releases_respond_to_each_other(tmp_path_factory, installed, commit):
     """The first release has no queries between balancers."""
     earlier = installed(commit)
@@ -80,7 +80,7 @@ def test_balancers_of_two_releases_respond_to_each_other(tmp_path_factory, insta
 @pytest.mark.release  # a live run with 0.3.0
 def test_deploy_goes_on_beside_a_balancer_without_the_switch(tmp_path_factory, installed):
     with (
-        ShippedBalancer(tmp_path_factory.mktemp("b"), installed(FOURTH)) as old,
+        ShippedBalancer(tmp_path_factory.mktemp("b"), installed(V0_3)) as old,
         ShippedBalancer(tmp_path_factory.mktemp("b"), PRESENT) as new,
     ):
         old.agent.join = (new.agent.gossip,)

@@ -9,7 +9,7 @@ import shutil
 
 import pytest
 
-from tests.compat.releases import FIRST, PRESENT, SECOND, THIRD, output_of
+from tests.compat.releases import PRESENT, V0_1, V0_1B, V0_2, output_of
 
 NAMES = SETTINGS, TEMPLATE, PAGE = "rosterd.toml", "haproxy.cfg.j2", "errors/503.http"
 NEW = "# new\n"
@@ -87,22 +87,22 @@ def test_settings_and_edits_stay_in_upgrades_and_rollbacks(root, commit, release
     root.edit(*edited)
     (root.etc / TEMPLATE).chmod(0o640)
     before = root.files()
-    staying = before if commit == FIRST else {name: before[name] for name in {SETTINGS, *edited}}
+    staying = before if commit == V0_1 else {name: before[name] for name in {SETTINGS, *edited}}
     for _ in range(2):
         root.install_present()
         assert root.files() == shipped(PRESENT, NEW) | staying
         root.install_present("99", "# newer\n")
         assert root.files() == shipped(PRESENT, "# newer\n") | staying
         assert (root.etc / TEMPLATE).stat().st_mode & 0o777 == 0o640
-        if commit == FIRST:
+        if commit == V0_1:
             break
         root.install_release(release)
         assert root.files() == before
-        has_conffiles = commit in {SECOND, THIRD}
+        has_conffiles = commit in {V0_1B, V0_2}
         assert (root.path / "var/lib/rosterd-package").exists() != has_conffiles
 
 
-@pytest.mark.parametrize("commit", [THIRD])
+@pytest.mark.parametrize("commit", [V0_2])
 def test_release_gets_its_own_files_after_a_first_installation_or_a_removal(root, release):
     root.install_present()
     assert root.files() == shipped(PRESENT, NEW)

@@ -7,9 +7,9 @@ import pytest
 
 from rosterd_node.shared.declaration import with_protected_mark
 from testbed.authority import authority
-from tests.compat.releases import FOURTH, PRESENT, ShippedBalancer, since, sparing
+from tests.compat.releases import PRESENT, V0_3, ShippedBalancer, since, sparing
 
-WITH_STATE = sparing(since(FOURTH), also=FOURTH)
+WITH_STATE = sparing(since(V0_3), also=V0_3)
 
 OVERRIDES = '[[declared]]\nhosts = ["*.apps.test"]\nresponse_headers = { X-From = "overrides" }\n'
 
@@ -85,7 +85,7 @@ def test_acme_files_and_canary_rollbacks_are_read_whole(tmp_path, commit, releas
     writer, reader = (release, PRESENT) if is_upgrade else (PRESENT, release)
     (tmp_path / "bundle").write_bytes(authority().issue("a.test").bundle)
     stores = STORES.format(folder=str(tmp_path))
-    spent = SPENT_IN_TIMES if is_upgrade and commit == FOURTH else SPENT_IN_BUDGETS
+    spent = SPENT_IN_TIMES if is_upgrade and commit == V0_3 else SPENT_IN_BUDGETS
     written = output_of(writer, stores + spent + WRITE + READ)
     assert output_of(reader, stores + READ) == written
     output_of(PRESENT, stores + SPENT_IN_BUDGETS + HAS_SPENT)
@@ -128,7 +128,7 @@ def response(balancer, role):
     return status, headers.get("x-from")
 
 
-@pytest.mark.parametrize("commit", [FOURTH])  # the last one that knew no such tags
+@pytest.mark.parametrize("commit", [V0_3])  # the last one that knew no such tags
 def test_site_that_its_tags_protect_is_not_open_after_a_rollback_or_on_an_older_balancer(tmp_path_factory, release):
     directory = tmp_path_factory.mktemp("b")
     overrides = directory / "overrides.toml"

@@ -3,7 +3,7 @@
 from rosterd.notify.incidents import Announcement, Finding, Notice
 from rosterd.notify.outbox import Outbox
 from rosterd.notify.store import Store, Stored
-from tests.compat.releases import TENTH
+from tests.compat.releases import V0_9
 
 WORD_WAITING_MESSAGE = """
 import pathlib, sys
@@ -17,4 +17,4 @@ assert "web1 is out" in message_of("lb", stored.outboxes["mail"].notices).body
 def test_waiting_note_outlives_a_rollback(tmp_path, installed):
     note = Notice(Finding("still out", "web1", severity=0, text="web1 is out", remedy=""), began_at=0.0)
     Store(tmp_path, tmp_path).write(Stored("lb", (Announcement(note, 0.0),), {"mail": Outbox((note,))}))
-    installed(TENTH).python("-c", WORD_WAITING_MESSAGE, tmp_path, tmp_path)
+    installed(V0_9).python("-c", WORD_WAITING_MESSAGE, tmp_path, tmp_path)

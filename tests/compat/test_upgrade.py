@@ -10,12 +10,12 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from rosterd import __version__
 from testbed.balancer import ADMIN_PORT, PROGRAM
-from tests.compat.releases import COMMITS, FIRST, PRESENT, RUNTIME_PORT, SECOND, THIRD, ShippedBalancer, sparing
+from tests.compat.releases import COMMITS, PRESENT, RUNTIME_PORT, V0_1, V0_1B, V0_2, ShippedBalancer, sparing
 from tests.support.certificate import Certificate
 
 TOO_OLD = 7
 # With Debian 12's Python, the third release refuses every certificate.
-WITHOUT_HTTPS = {FIRST, THIRD} if sys.version_info < (3, 11, 5) else {FIRST}
+WITHOUT_HTTPS = {V0_1, V0_2} if sys.version_info < (3, 11, 5) else {V0_1}
 
 
 def paths(value, path=""):
@@ -68,15 +68,15 @@ def check_new_commands(balancer, commit, release, node):
     balancer.wait_served(node)
     for arguments in [("status",), ("top", "-n", "1"), ("explain", node.name), ("balancers",)]:
         done = balancer.command(PRESENT, *arguments)
-        may_be_too_old = commit in {FIRST, SECOND}
+        may_be_too_old = commit in {V0_1, V0_1B}
         is_refused = may_be_too_old and done.returncode == TOO_OLD and f"needs version {__version__}" in done.stderr
         assert (done.returncode == 0 or is_refused) and "Traceback" not in done.stderr, (arguments, done.stderr)  # noqa: PT018
     failed = balancer.command(PRESENT, "members", "--state", "failed")
-    assert (failed.returncode, node.name in failed.stdout) == (TOO_OLD if commit == FIRST else 0, False)
+    assert (failed.returncode, node.name in failed.stdout) == (TOO_OLD if commit == V0_1 else 0, False)
 
 
 def check_old_commands(balancer, commit, release, node):
-    later = [] if commit == FIRST else [("explain", node.name), ("balancers",), ("status", "--unhealthy")]
+    later = [] if commit == V0_1 else [("explain", node.name), ("balancers",), ("status", "--unhealthy")]
     for arguments in [("members",), ("events",), ("status",), ("top", "-n", "1"), ("render",), *later]:
         balancer.succeed(release, *arguments)
     assert balancer.command(release, "plan").stdout.startswith(("nothing", "reload"))
@@ -84,7 +84,7 @@ def check_old_commands(balancer, commit, release, node):
 
 def check_old_names(balancer, commit, mark, was_noted):
     """The first release's files have old names: each gives one warning, and events have their old names."""
-    is_old = commit == FIRST
+    is_old = commit == V0_1
     ready = "state.completed" if is_old else "daemon.ready"
     assert balancer.daemon.only_event(ready, mark)
     names = {event["event"] for event in balancer.daemon.get("/v1/events")["events"]}
@@ -132,7 +132,7 @@ def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path
         with balancer.traffic(rate=50) as load:
             balancer.succeed(PRESENT, "check")
             check_new_commands(balancer, commit, release, nodes[0])
-            if commit != FIRST:
+            if commit != V0_1:
                 check_recording(balancer, release, PRESENT)
 
             # From 0.9.0 on the manual state is stored, so the next daemon does not log it as a new act.
@@ -144,13 +144,13 @@ def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path
             assert sorted(offered - served(balancer)) == []
             check_old_names(balancer, commit, mark, was_noted)
             check_old_commands(balancer, commit, release, nodes[0])
-            if commit != FIRST:
+            if commit != V0_1:
                 check_recording(balancer, PRESENT, release)
 
             balancer.switch_to(release)
             assert balancer.daemon.status()["version"] == release.version
             check_serving()
-            if commit != FIRST:
+            if commit != V0_1:
                 check_recording(balancer, release, release)
         print(f"{commit}: {len(load.samples)} requests, none failed")  # noqa: T201
         assert balancer.haproxy.pid == master

@@ -20,12 +20,12 @@ from testbed.containers.hosts import attempt, run
 from testbed.containers.lab import needs_lab
 from testbed.polling import until
 from tests.compat.frozen_engine import FROZEN, Record, content_of
-from tests.compat.releases import EIGHTH, NINTH, SEVENTH, TENTH, V0_10, since, sparing
+from tests.compat.releases import V0_6, V0_7, V0_8, V0_9, V0_10, since, sparing
 
 pytestmark = [needs_lab, pytest.mark.usefixtures("images"), pytest.mark.stored_data]
 
 IMAGE = "rosterd-registrar"
-STARTS = {SEVENTH: SEVENTH, EIGHTH: SEVENTH, NINTH: NINTH, TENTH: TENTH, V0_10: V0_10}
+STARTS = {V0_6: V0_6, V0_7: V0_6, V0_8: V0_8, V0_9: V0_9, V0_10: V0_10}
 """The record with each release's command and greeting. That of 0.7.0 has those of `rosterctl snapshots` instead."""
 FOLDER, VOLUME = "/var/lib/rosterctl/projects/wiki", "wiki_data"
 
@@ -95,7 +95,7 @@ class Lock:
         return lines
 
 
-@pytest.fixture(params=since(SEVENTH))
+@pytest.fixture(params=since(V0_6))
 def wiki(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Wiki]:
     project = Wiki(tmp_path, request.param)
     yield project
@@ -175,7 +175,7 @@ def test_kept_log_joins_the_frozen_ones(wiki: Wiki) -> None:
     assert gzip.decompress(index.with_name(f"{container}.log.gz").read_bytes()).endswith(b"Z last words\n")
 
 
-@pytest.mark.parametrize("wiki", [NINTH], indirect=True)
+@pytest.mark.parametrize("wiki", [V0_8], indirect=True)
 def test_only_the_oldest_kept_log_makes_room(wiki: Wiki) -> None:
     index = wiki.folder / "logs" / "index.json"
     oldest, *others = json.loads(index.read_bytes())["logs"]
@@ -214,7 +214,7 @@ os._exit(0)
 """
 
 
-@pytest.mark.parametrize("wiki", sparing(STARTS, also=NINTH), indirect=True)
+@pytest.mark.parametrize("wiki", sparing(STARTS, also=V0_8), indirect=True)
 def test_wal_in_a_container_gets_into_a_snapshot_and_not_onto_a_restored_file(wiki: Wiki, tmp_path: Path) -> None:
     file, app = tmp_path / "app.db", f"{wiki.name}-app"
     file.touch()

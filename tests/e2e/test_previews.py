@@ -13,7 +13,7 @@ from testbed.containers.lab import needs_lab
 from testbed.containers.programs import oldest_compose
 from testbed.containers.workstation import ROSTERCTL
 from testbed.polling import until
-from tests.compat.releases import SEVENTH, install
+from tests.compat.releases import V0_6, install
 from tests.e2e.laptop import stand_in
 from tests.e2e.readme import containers, usual_images, write_project
 
@@ -46,7 +46,7 @@ def host(shared_lab):
 @pytest.fixture(scope="module")
 def released(tmp_path_factory):
     """The variables that make `rosterctl` that of 0.6.0."""
-    return {"PYTHONPATH": install(SEVENTH, tmp_path_factory.mktemp("release")).environ["PYTHONPATH"]}
+    return {"PYTHONPATH": install(V0_6, tmp_path_factory.mktemp("release")).environ["PYTHONPATH"]}
 
 
 @dataclass

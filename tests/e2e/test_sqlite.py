@@ -12,7 +12,7 @@ from testbed.containers.lab import Lab, needs_lab
 from testbed.containers.released import images_of, rosterctl_of
 from testbed.containers.workstation import ROSTERCTL
 from testbed.polling import until
-from tests.compat.releases import SEVENTH, install
+from tests.compat.releases import V0_6, install
 from tests.e2e.journal import listed_snapshots
 from tests.e2e.readme import usual_images, write_project
 
@@ -100,7 +100,7 @@ def test_the_way_back_outlasts_failed_rollbacks_and_has_every_row(lab: Lab, web:
 
 
 def test_a_host_of_0_6_restores_a_sound_file_and_is_asked_about_the_way_back(lab: Lab, tmp_path: Path) -> None:
-    release = install(SEVENTH, tmp_path)
+    release = install(V0_6, tmp_path)
     host = lab.add("old", usual_images() | images_of(release))
     host.install("rosterctl", ROSTERCTL)
     orders = Orders(lab, host)

@@ -14,7 +14,7 @@ from testbed.containers.lasting import lasting_connections, start_lasting_app
 from testbed.containers.quick_start import failed
 from testbed.containers.released import images_of, rosterctl_of
 from testbed.polling import until
-from tests.compat.releases import SIXTH, Release, install, since, sparing
+from tests.compat.releases import V0_5, Release, install, since, sparing
 from tests.e2e.journal import journal_site, listed_snapshots, read_journal, write_journal
 from tests.e2e.laptop import Checkout, Laptop
 from tests.e2e.readme import rosterd, running_balancers, until_served, usual_images, write_project
@@ -132,11 +132,11 @@ def build_of(host: Host, name: str) -> tuple[str, str]:
     return labels["org.opencontainers.image.version"], labels["org.rosterd.sources"]
 
 
-@pytest.mark.parametrize("commit", sparing(since(SIXTH)))
+@pytest.mark.parametrize("commit", sparing(since(V0_5)))
 def test_cluster_of_a_release_is_taken_over_upgraded_and_restored(lab: Lab, tmp_path: Path, commit: str) -> None:
     release = install(commit, tmp_path)
     cluster = Cluster(lab, release)
-    journal = None if commit == SIXTH else Journal(cluster, release)
+    journal = None if commit == V0_5 else Journal(cluster, release)
     cluster.old.run("setup")
     cluster.deploy(cluster.old, "1")
     database = cluster.starts("shop-db")

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from testbed.balancer import throughout
-from tests.compat.releases import FOURTH, install
+from tests.compat.releases import V0_3, install
 from tests.faults.acme_site import A, B, C, Site, start_together
 from tests.faults.boulder import Boulder
 from tests.faults.pebble import Pebble, problem
@@ -142,7 +142,7 @@ def test_each_ca_keeps_its_certificates_and_only_proven_settings_act(tmp_path, c
 
 @pytest.mark.release  # tests/compat/test_state.py has the files, and tests/e2e/test_backup.py an upgrade
 def test_upgrade_from_0_3_0_and_rollback(tmp_path, ca):
-    release = install(FOURTH, tmp_path / "release")
+    release = install(V0_3, tmp_path / "release")
     old = release.program
     with Site(tmp_path / "site", ca, A) as site:
         site.edit_template((release.tree / "haproxy" / "haproxy.cfg.j2").read_text())

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from rosterd import __version__
-from tests.compat.releases import COMMITS, FIRST, TENTH, TREE, output_of
+from tests.compat.releases import COMMITS, TREE, V0_1, V0_9, output_of
 from tests.machines.cluster import Cluster, answers, servers_at, traffic, until
 from tests.machines.conftest import serve
 from tests.machines.host import FOLDER
@@ -28,7 +28,7 @@ def packages_of(commit: str) -> list[Path]:
 
 
 def test_member_of_0_9_0_takes_its_name_and_survives_a_rollback(distro: Distro, packages: list[Path]) -> None:
-    old = packages_of(TENTH)
+    old = packages_of(V0_9)
     with Cluster(distro, old, has_gateway=True) as cluster:
         served = serve(cluster)
         balancer, web = served.balancer, served.webs[0]
@@ -59,7 +59,7 @@ def test_member_of_0_9_0_takes_its_name_and_survives_a_rollback(distro: Distro, 
             assert servers_after_a_reboot() == {"web1"}
 
 
-@pytest.mark.parametrize("commit", [each for each in COMMITS if each != FIRST])  # which had no packages
+@pytest.mark.parametrize("commit", [each for each in COMMITS if each != V0_1])  # which had no packages
 def test_unattended_upgrade_and_rollback_fail_no_request_and_keep_the_settings(cluster: Cluster, commit: str) -> None:
     old = packages_of(commit)
     balancer, web = cluster.machine(f"lb-{commit}"), cluster.web_server(f"web-{commit}")

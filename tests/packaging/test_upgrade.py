@@ -12,7 +12,7 @@ import pytest
 
 from rosterd import __version__
 from testbed.markdown import Page
-from tests.compat.releases import FIRST, LAST, Release, ShippedBalancer, install, sparing
+from tests.compat.releases import LAST, V0_1, Release, ShippedBalancer, install, sparing
 from tests.support.documented import commands_in
 from tests.support.packages import TREE, copied_tree
 
@@ -21,7 +21,7 @@ MAY_DIFFER = re.compile(r"^diff |rosterd plan")
 """Commands whose exit code 1 is a result."""
 
 
-@pytest.mark.parametrize("commit", sparing([FIRST, LAST]))
+@pytest.mark.parametrize("commit", sparing([V0_1, LAST]))
 def test_no_request_fails_in_an_upgrade_and_the_way_back(tmp_path_factory, commit):
     local, clone = tmp_path_factory.mktemp("local"), copied_tree(tmp_path_factory.mktemp("clone"))
     old, link = install(commit, local / "lib" / "rosterd"), local / "bin" / "rosterd"
