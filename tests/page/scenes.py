@@ -29,6 +29,7 @@ def server(name: str, **fields: object) -> Json:
         "manual_state": None,
         "out_by_agent": None,
         "out_by_tracked": None,
+        "out_by_check": None,
         "sessions": 7,
         "queue": 0,
         "rate_per_s": 40,

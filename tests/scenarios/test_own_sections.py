@@ -3,7 +3,7 @@
 import socket
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
 
 import pytest
@@ -25,6 +25,30 @@ def running(folder, *lines, options="check", head=HEAD, **keys):
 def why_down(balancer, web):
     balancer.until(lambda: "failed" in balancer.daemon.server(web.name).get("down_reason", ""), "a failed check")
     return balancer.daemon.server(web.name)["down_reason"]
+
+
+def test_server_that_answers_its_check_with_404_is_drained_and_not_down(tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(60)
+        options = f"check addr 127.0.0.1 port {listener.getsockname()[1]} inter 200ms fall 1000"
+        with running(tmp_path, "option httpchk", "http-check disable-on-404", options=options) as balancer:
+            web = balancer.add_web()
+
+            def row_after_check(status):
+                with listener.accept()[0] as connection, suppress(OSError):
+                    connection.recv(4096)
+                    connection.sendall(f"HTTP/1.1 {status} X\r\nContent-Length: 0\r\n\r\n".encode())
+                return balancer.daemon.server(web.name)
+
+            balancer.until(lambda: row_after_check(200).get("up"), "a passed check")
+            balancer.until(lambda: row_after_check(404)["out_by_check"], "the drain")
+            assert balancer.daemon.wait_event("server.down")["reason"] == "drained by its check"
+            balancer.until(lambda: row_after_check(404) and counts(balancer) == {"drain": 1}, "the count")
+            balancer.until(lambda: row_after_check(200) and counts(balancer) == {"up": 1}, "the return")
+
+
+def counts(balancer):
+    return +Counter(balancer.daemon.status()["services"][0]["states"])
 
 
 def test_ejected_server_gets_no_request_by_leastconn(tmp_path):

@@ -18,12 +18,13 @@ from typing import Any, Final, TypeAlias
 from rosterd.api.same_cookies import CookieIndex, SharedCookies
 from rosterd.api.schema import RuleDifference
 from rosterd.api.wording import shown_state
+from rosterd.api.wrong_ports import wrong_ports
 from rosterd.members.table import ROLE as BALANCER_ROLE
-from rosterd.members.table import Matching
 from rosterd.model import AdminState, Backend, Entry, Member, Quarantined, RunningServer, Server, Status
 from rosterd.model.layered import changed_keys
 from rosterd.model.running import WAIT_SERVER
 from rosterd.policy import Held
+from rosterd.policy.candidates import Ports
 from rosterd.policy.hold import LEFT
 from rosterd.releases.degradation import Errors
 from rosterd.report import Report
@@ -92,6 +93,9 @@ UNTAGGED: Final = "untagged"
 
 STRAY: Final = "stray"
 """The state of members that are alive and serve, and are drained or in maintenance in a service that does not exist."""
+
+WRONG_PORT: Final = "wrong port"
+"""The further state, in one service, of alive members whose tag `port` leads to the port of another service."""
 
 UNHEALTHY: Final = "unhealthy"
 """The label of servers that are not up, and of those that serve although their member or an operator says otherwise."""
@@ -199,13 +203,14 @@ class Follower:
 
 
 def _members_by(versions: Iterator[int], services: tuple[ServiceSettings, ...]) -> NameIndex:
-    matching, names = Matching(services), {service.name for service in services}
+    ports = Ports(services)
+    names = {service.name for service in services}
 
     def labels_of(entry: Entry | None) -> Labels:
         if entry is None:
             return frozenset()
         subject = entry.subject
-        found = matching.services_of(subject.tags) if isinstance(subject, Member) else ()
+        found = ports.matching.services_of(subject.tags) if isinstance(subject, Member) else ()
         is_member = isinstance(subject, Member) and subject.role not in (BALANCER_ROLE, "registrar")
         is_unmatched = entry.status is Status.ALIVE and is_member and not found
         if is_unmatched and isinstance(subject, Member) and not subject.tags:
@@ -213,7 +218,10 @@ def _members_by(versions: Iterator[int], services: tuple[ServiceSettings, ...]) 
         other = QUARANTINED if isinstance(subject, Quarantined) else UNMATCHED if is_unmatched else ALL
         if isinstance(subject, Member) and entry.status is Status.ALIVE and found and subject.stray_states(names):
             other = STRAY
-        return _member_labels(tuple(service.name for service in found), entry.status.value, other)
+        labels = _member_labels(tuple(service.name for service in found), entry.status.value, other)
+        if found[1:] and isinstance(subject, Member) and entry.status is Status.ALIVE:
+            return labels.union((each.service.name, WRONG_PORT) for each in wrong_ports(subject, ports))
+        return labels
 
     return NameIndex(labels_of, versions)
 
@@ -231,22 +239,29 @@ def _server_labels(server: Server | None, seen: RunningServer | None, hold: Held
     return _labels(
         None if server is None else (server.state, hold is not None, server.is_by_hand),
         is_up,
-        None if seen is None else (seen.out_by_agent, seen.out_by_tracked, seen.up, seen.serves),
+        None if seen is None else (_taken_out(seen), seen.up, seen.serves),
     )
+
+
+def _taken_out(seen: RunningServer) -> str | None:
+    """Return the state that the server's agent, a tracked server or its check has set."""
+    for state in (seen.out_by_agent, seen.out_by_tracked):
+        if state is not AdminState.READY:
+            return str(state.value)
+    return AdminState.DRAIN.value if seen.is_drained_by_check else None
 
 
 @lru_cache(maxsize=1024)
 def _labels(
     wanted: tuple[AdminState, bool, bool] | None,
     is_up: bool | None,  # noqa: FBT001  as in a row
-    seen: tuple[AdminState, AdminState, bool, bool] | None,
+    seen: tuple[str | None, bool, bool] | None,
 ) -> Labels:
     """Cached, because thousands of servers share a few combinations."""
-    by_agent, by_tracked, passes, serves = seen or (AdminState.READY, AdminState.READY, False, False)
+    out, passes, serves = seen or (None, False, False)
     found: set[str | AdminState] = {label for label, has in ((PASSING, passes), (SERVING, serves)) if has}
     if wanted is not None:
         state, is_held, is_by_hand = wanted
-        out = next((each.value for each in (by_agent, by_tracked) if each is not AdminState.READY), None)
         shown, _ = shown_state(state.value, out, is_up=is_up)
         found |= {ALL, state, shown, HEALTHY if shown == "up" and not is_held else UNHEALTHY}
         if shown == "down" or is_held or is_by_hand:

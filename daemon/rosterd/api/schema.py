@@ -780,6 +780,8 @@ class Server(Traffic):
     """State that the server's own agent (`agent-check`) has set; null for none."""
     out_by_tracked: Literal["drain", "maint"] | None
     """State of the server that this one tracks (`track`); null for none."""
+    out_by_check: Literal["drain"] | None
+    """State that the health check has set, by a 404 with `http-check disable-on-404`; null for none."""
     check: Annotated[str | None, VOLATILE]
     """Result of the last health check, such as L7OK; empty if there is no check."""
     down_reason: str
@@ -816,6 +818,8 @@ class TemplateServer(Traffic):
     """State in HAProxy."""
     up: bool
     """True if the health check passes, as HAProxy sees it."""
+    out_by_check: Literal["drain"] | None
+    """State that the health check has set, by a 404 with `http-check disable-on-404`; null for none."""
     check: Annotated[str | None, VOLATILE]
     """Result of the last health check, such as L7OK; empty if there is no check."""
     down_reason: str
@@ -857,6 +861,19 @@ class SameCookie(TypedDict):
     """Serf names of at most 20 of the members."""
     members_total: int
     """Number of the members."""
+
+
+class WrongPort(TypedDict):
+    """Members whose tag `port` replaces the port in a service's settings with that of another of their services."""
+
+    service: str
+    """Name of the service."""
+    members: list[str]
+    """Serf names of at most 20 of the members."""
+    members_total: int
+    """Number of the members."""
+    reason: str
+    """The cause and the remedy, for the first of them."""
 
 
 class Routing(TypedDict):
@@ -1215,6 +1232,8 @@ class Facts(TypedDict):
     """The settings and the template."""
     same_cookies: list[SameCookie]
     """Alive members whose servers have one `cookie` in a backend; at most 20 groups."""
+    wrong_ports: list[WrongPort]
+    """Services whose requests probably go to another service's port; at most 100."""
     closed_check_port: str | None
     """The address and port at which keepalived checks HAProxy, if no `bind` line listens there."""
     awaits_restart: list[str]

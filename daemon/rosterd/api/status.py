@@ -22,6 +22,7 @@ from rosterd.api.exclusions import (
     stray_states_answer,
     unmatched_answer,
     unused_tags_answer,
+    wrong_ports_answer,
 )
 from rosterd.api.manual_notes import notes_answer, still_out_answer
 from rosterd.api.other_backends import other_backends_answer
@@ -101,6 +102,7 @@ def server_rows(report: Report, reading: Reading, backend: Backend, names: Itera
             "manual_state": _out(server.state) if server.is_by_hand else None,
             "out_by_agent": _out(seen.out_by_agent) if seen else None,
             "out_by_tracked": _out(seen.out_by_tracked) if seen else None,
+            "out_by_check": "drain" if seen and seen.is_drained_by_check else None,
             **_traffic(figures),
             "check": figures.check if figures else None,
             "down_reason": report.why_down(service, seen) if seen and not (seen.up or seen.is_untried) else "",
@@ -425,6 +427,7 @@ def _template_server(report: Report, reading: Reading, service: str, server: Run
         "weight": server.weight,
         "state": state.value,
         "up": server.up,
+        "out_by_check": "drain" if server.is_drained_by_check else None,
         **_traffic(figures),
         "check": figures.check if figures else None,
         "down_reason": reason if is_down else "",
@@ -571,6 +574,7 @@ def status_frame(
         "restart_drops_rpc_key": report.pending_restart.drops_rpc_key,
         "closed_check_port": _closed_check_port(report),
         "same_cookies": same_cookies_answer(overview.shared_cookies, report.table),
+        "wrong_ports": wrong_ports_answer(overview),
         "paused_containers": list(report.paused_containers),
         "deploys": [_deploy(each) for each in report.deploys],
         "rule_differences": list(overview.rule_differences),

@@ -91,11 +91,11 @@ def state_of(row: ServerRow) -> tuple[str, Mood]:
     """Return the state of a server."""
     member = as_member(row)
     out = member.get("out_by_agent") or member.get("out_by_tracked") if member else None
-    return shown_state(row["state"], out, is_up=row["up"])
+    return shown_state(row["state"], out or row.get("out_by_check"), is_up=row["up"])
 
 
 def shown_state(wanted: str, out: str | None, *, is_up: bool | None) -> tuple[str, Mood]:
-    """Return the state of a server from its parts. `out` is what its agent or a tracked server has set."""
+    """Return the state of a server from its parts. `out` is what its agent, its check or a tracked server has set."""
     if wanted != "ready":
         return wanted, Mood.OUT
     return (out, Mood.OUT) if out else _BY_CHECK[is_up]
@@ -451,6 +451,8 @@ def _server_line(row: AnyRow, up: Sequence[ServerRow], *, is_static: bool) -> Se
         state, mood = "standby", Mood.OUT
     address, member = row["address"] or UNKNOWN, as_member(row)
     notes = [*_member_notes(member, state)] if member else []
+    if row.get("out_by_check"):
+        notes.append("drained by its check")
     if state == "down":
         notes.append(why_down(row))
     line = ServerLine(

@@ -126,6 +126,11 @@ class RunningServer:
         return self.stopping and not self.checked
 
     @property
+    def is_drained_by_check(self) -> bool:
+        """True if its health check, or that of the server it tracks, has got 404 with `disable-on-404`."""
+        return self.stopping and self.checked and not (self.check_failure or self.checked_by_daemon)
+
+    @property
     def may_return(self) -> bool:
         """True if it is down for another reason than a failed check: it is rising, or in maintenance by a tag."""
         return self.rising or (self.state is AdminState.MAINT and not self.has_weight)

@@ -111,7 +111,8 @@ def moved_servers(old: Ports, new: Ports, members: Iterable[Member]) -> str:
     return (
         f"services: this edit would move {service.name}/{member.node}{more} from port {was} to {now}, because the tag "
         f"`port` counts for the first service that a member matches: give these members the tag "
-        f"port.{service.name}={was}, then save the file again"
+        f"port.{service.name}={now} to move them, or port.{service.name}={was} to keep their port, then save the file "
+        "again"
     )
 
 

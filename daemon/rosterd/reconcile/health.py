@@ -112,10 +112,8 @@ class CheckDetails:
         """`port` is that of the application, which is named if no connection was made."""
         failure = server.check_failure
         request = self.facts[service].check.label if service in self.facts else TCP_CHECK
-        if server.out_by_agent is not AdminState.READY:
-            return f"its agent says {server.out_by_agent.value}"
-        if server.out_by_tracked is not AdminState.READY:
-            return f"the server that it tracks is in {server.out_by_tracked.value}"
+        if asked := _why_asked_out(server):
+            return asked
         if not failure and (instead := self.instead_of_check(service, server.name)):
             return f"down without a check of its own: {instead}"
         if server.rising and not failure:
@@ -136,6 +134,15 @@ class CheckDetails:
         if has_status and (status := self.statuses.get((service, server.name))):
             return f"health check failed: {request} returned {status}{offer}"
         return f"health check failed: {request}: {failure}{offer}"
+
+
+def _why_asked_out(server: RunningServer) -> str:
+    """Return what has taken a server out on purpose; empty if nothing has."""
+    if server.out_by_agent is not AdminState.READY:
+        return f"its agent says {server.out_by_agent.value}"
+    if server.out_by_tracked is not AdminState.READY:
+        return f"the server that it tracks is in {server.out_by_tracked.value}"
+    return "drained by its check" if server.is_drained_by_check else ""
 
 
 NO_DETAILS: Final = CheckDetails()

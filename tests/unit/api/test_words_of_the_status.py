@@ -216,6 +216,7 @@ class TestServices:
             ({"state": "maint", "manual_state": "maint"}, "maint", Mood.OUT, "set manually"),
             ({"out_by_agent": "drain"}, "drain", Mood.OUT, "set by its agent check"),
             ({"out_by_tracked": "maint", "up": False}, "maint", Mood.OUT, "follows a tracked server"),
+            ({"out_by_check": "drain", "up": False}, "drain", Mood.OUT, "drained by its check"),
             ({"kept": "failed"}, "up", Mood.GOOD, "kept: failed"),
             ({"kept": "failed", "kept_for_s": 40.0}, "up", Mood.GOOD, "kept: failed (40 s left)"),
             (

@@ -77,6 +77,8 @@ def test_outage_of_servers_and_of_their_service_is_logged_with_its_duration() ->
         (DOWN, REASON),
         (DRAINED, "its agent says drain"),
         (FOLLOWS, "the server that it tracks is in maint"),
+        (replace(UP, up=False, stopping=True), "drained by its check"),
+        (replace(DOWN, stopping=True), REASON),
         (replace(DOWN, check_failure=CheckFailure.NONE), "not by its check"),
     ],
 )
