@@ -101,7 +101,7 @@ def warnings(check, tmp_path):
             "FRONTEND": '{% include "rosterd:json-log" %}',
             "keys": "[[services]]\nname = 'db'\nmode = 'tcp'",
             "template": FILE + 'listen db\nbind ADDRESS:5432\nmode tcp\n{% include "rosterd:json-tcp-log" %}\n'
-            "{% for server in services.db.servers %}\n{{ server.line }}\n{% endfor %}\n",
+            "{% for server in services.db.servers %}\n{{ server.line }} check\n{% endfor %}\n",
         },
         {
             "template": extending(frontend="http-request deny if METH_TRACE"),
@@ -298,3 +298,16 @@ def test_further_line_of_a_loop_is_no_old_line(warnings):
     further = "\n    server {{ server.name }}-b {{ server.address }}:3001 check send-proxy weight 1"
     cause, _effect = warnings(OPTIONS=further)
     assert "a drain does not reach it" in cause
+
+
+def test_unknown_algorithm_gets_only_haproxys_own_error(check):
+    result = check(BACKEND="balance sideways", keys='balance = "leastconn"\nerror_limit = 0.2')
+    assert (result.exit_code, "balance only supports" in result.output.partition("\n")[0]) == (6, True), result.output
+
+
+@pytest.mark.parametrize(
+    ("options", "finding"), [("", "[reload-empties-table]"), ("non-stick", "[join-empties-table]")]
+)
+def test_table_without_peers_is_a_warning_only_if_a_join_reloads(check, options, finding):
+    result = check(BACKEND="stick-table type ip size 1k\nstick on src", OPTIONS=options)
+    assert finding in result.output

@@ -21,13 +21,13 @@ from tests.support.rendering import extending
 OF_SERVERS = {
     *("repeated-write", "second-writer", "unequal-weights", "different-options", "different-port", "fixed-use-server"),
     *("server-host-name", "tag-without-default", "missing-cookie", "drain-cuts-requests", "unstable-hash"),
-    *("join-reloads", "no-connection-reuse"),
+    *("join-reloads", "no-connection-reuse", "no-health-check", "join-empties-table", "leave-cuts-long-requests"),
 }
 OF_FACTS = {"leave-fails-requests", "static-weights", "contradicted-setting"}
 OF_OTHER_LINES = {
     *("cannot-start", "missing-address", "lost-log", "own-state-file", "own-description", "json-log-replaced"),
     *("ignored-line", "haproxy-warning", "join-fails", "ignored-setting", "slow-render", "unwatched"),
-    *("moving-slots", "idle-without-timeout", "unchecked-members"),
+    *("moving-slots", "idle-without-timeout", "unchecked-members", "usesrc-fails", "reload-empties-table"),
 }
 OF_SETTINGS = {
     *("overridden-setting", "ignored-variable", "deprecated-name", "doubtful-value", "ambiguous-port", "open-gossip"),
@@ -35,6 +35,7 @@ OF_SETTINGS = {
     "outdated-route-test",
 }
 OF_MACHINE = {"port-taken", "port-shared", "stale-mount"}
+STICKING = "stick-table type ip size 1k", "stick on src"
 IN_OTHER_FILES = {"closed-check-port", "missing-secret"}
 ERRORS = {
     "invalid-settings": (3, "proxy.retries", {"proxy": {"retries": -1}}),
@@ -79,7 +80,7 @@ def test_findings_about_servers(balancer):
         HEAD
         + backend("nodes", "retry-on 503", "cookie S insert", *old, options=options)
         + backend("db", "mode tcp", "balance source", "server a 192.0.2.8:3000", "server b 192.0.2.9:3000 backup")
-        + backend("grpc", options="proto h2")
+        + backend("grpc", "timeout server 1h", *STICKING, options="proto h2")
     )
     mended = {"no-connection-reuse"} if version_under_test() >= (2, 8) else set()
     assert ids_of(balancer) == (OF_SERVERS - mended) | {"haproxy-refuses"}
@@ -105,9 +106,10 @@ def test_findings_about_other_lines(balancer):
         + 'bind 192.0.2.77:8080\n{% include "rosterd:json-log" %}\noption httplog\noption idle-close-on-response\n'
         + backend("nodes", "option httpchk", "# {{ 1 // (4 - services.nodes.servers | length) }}")
         + "{% block more %}{% endblock %}\nbackend other\nserver a 192.0.2.8:80\n"
+        + "\n".join((*STICKING, "source 0.0.0.0 usesrc clientip\n"))
         + "server-template slot 2 localhost:80 init-addr libc,none\n"
     )
-    assert ids_of(balancer) == OF_OTHER_LINES
+    assert ids_of(balancer) == OF_OTHER_LINES | {"no-health-check"}
 
 
 def test_findings_about_settings(balancer, tmp_path):
@@ -139,7 +141,7 @@ def test_findings_about_the_machine(balancer):
         for shares in False, True:
             listener = stack.enter_context(socket.create_server((balancer.address, 0), reuse_port=shares))
             binds += f"bind {balancer.address}:{listener.getsockname()[1]}\n"
-        balancer.edit_template(HEAD + binds + backend("nodes"))
+        balancer.edit_template(HEAD + binds + backend("nodes", options="check"))
         name = balancer.template.name
         prefix = with_mounts(f"cp {name} source; mount --bind source {name}; sed -i '' source", balancer.directory)
         command = sys.executable, "-m", "rosterd", "check", "--json", "--settings", balancer.daemon.settings_file

@@ -19,7 +19,7 @@ def backend(name, *lines, options=""):
     return "\n".join((f"backend {name}", *lines, loop))
 
 
-PLAIN = HEAD + backend("nodes")
+PLAIN = HEAD + backend("nodes", options="check")
 
 
 def findings_in(done):

@@ -70,10 +70,16 @@ def ask(given: Choices, loaded: Settings, addresses: Mapping[str, str], read: Re
         http_port = _answer(read, "Port for clients", bind["port"], _port)
     for service in loaded.services[:1]:
         if role is None:
-            role = _answer(read, "Role of the web nodes", service.match.get("role", "backend"), _role)
+            role = _ask_role(read, service.match.get("role"))
         if node_port is None:
             node_port = _answer(read, "Port of their web servers", str(service.port), _port)
     return replace(given, address=address, http_port=http_port, role=role, node_port=node_port)
+
+
+def _ask_role(read: Read, present: str | None) -> str | None:
+    """Ask for the role. Enter keeps the service's `match` as it is, also one without a role."""
+    default = "keep the present match" if present is None else present
+    return _answer(read, "Role of the web nodes", default, lambda text: present if text == default else _role(text))
 
 
 def address_of(text: str, addresses: Mapping[str, str]) -> str:

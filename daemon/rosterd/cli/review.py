@@ -15,12 +15,20 @@ from rosterd.config.review.host_names import fatal_names, moving_slots, needed_n
 from rosterd.config.review.idle_connections import lasting_idle_connections
 from rosterd.config.review.join_reloads import join_reloads
 from rosterd.config.review.kinds import Kind
+from rosterd.config.review.long_requests import cut_long_requests
 from rosterd.config.review.lost_values import lost_values, samples_with
 from rosterd.config.review.old_lines import differences
 from rosterd.config.review.overridden_lines import overridden_description, overridden_json_log
 from rosterd.config.review.repeated_writes import repeated_writes
 from rosterd.config.review.server_lines import fixed_choices, second_writer, unchecked_members, unequal_weights
-from rosterd.config.review.sticky_clients import cutting_drains, failing_leaves, missing_cookies, moving_clients
+from rosterd.config.review.stick_tables import emptied_tables
+from rosterd.config.review.sticky_clients import (
+    cutting_drains,
+    failing_leaves,
+    has_unknown_algorithm,
+    missing_cookies,
+    moving_clients,
+)
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.samples import sample_backends
 from rosterd.config.service_facts import as_weighted, assumed_facts
@@ -30,10 +38,11 @@ from rosterd.errors import ProxyError, TemplateError
 from rosterd.haproxy_check import master_of
 from rosterd.model import Desired
 from rosterd.proxy.config_check import version_of_binary
+from rosterd.proxy.config_text.lines import config_lines
 from rosterd.proxy.config_text.proxies import Proxy, proxies_in
 from rosterd.proxy.config_text.start_requirements import Line
 from rosterd.proxy.runtime_api.master import Version, version_of
-from rosterd.proxy.start_forecast import competitors, lost_logs, missing_addresses, start_problems
+from rosterd.proxy.start_forecast import competitors, failing_sources, lost_logs, missing_addresses, start_problems
 from rosterd.settings import ProxySettings, ServiceSettings
 from rosterd.system.file_reader import FilesHang, read_within
 from rosterd.system.resolver import followed_names
@@ -96,6 +105,8 @@ def _of_machine(text: str, proxy: ProxySettings, version: Version, is_for_init: 
             obstacles.append(obstacle(Kind.PORT_TAKEN, (number, words), why))
     for (number, _), why in lost_logs(text, proxy):
         warnings.append(Finding(Kind.LOST_LOG, *fact_and_remedy(why), lines[number - 1]))
+    for (number, _), why in failing_sources(text, proxy, running):
+        warnings.append(Finding(Kind.USESRC_FAILS, *fact_and_remedy(why), lines[number - 1]))
     return [*obstacles, *warnings]
 
 
@@ -149,8 +160,9 @@ def _of_text(
     assumed = {each.name: assumed_facts(each) for each in revision.services}
     for proxy, service in _with_services(proxies, revision):
         facts = revision.facts[service.name]
-        yield from contradicted_keys(proxy, service, assumed[service.name], facts)
-        yield from static_weights(proxy, service, facts)
+        if not has_unknown_algorithm(proxy):
+            yield from contradicted_keys(proxy, service, assumed[service.name], facts)
+            yield from static_weights(proxy, service, facts)
         yield from failing_leaves(proxy, service, facts, settings.proxy.drain_timeout_s)
         yield from unequal_weights(proxy, as_weighted(service, facts))
         yield from missing_cookies(proxy)
@@ -158,10 +170,37 @@ def _of_text(
         yield from second_writer(proxy)
         yield from differences(proxy, service, proxies)
         yield from fixed_choices(proxy)
+    with_members = [proxy for proxy, service in _with_services(proxies, revision) if service.match]
+    for proxy in with_members:
         yield from unchecked_members(proxy)
+    yield from cut_long_requests(with_members, revision.template, settings.proxy)
     if sampled.contents and joined.contents:
         yield from overridden_description(sampled.contents)
-        # Server lines that break a rule would pass for lines that depend on the servers.
-        if settings.proxy.apply_mode == "runtime" and not revision.broken_rules:
-            with_servers = [each for each in proxies if each.has_any_server]
-            yield from join_reloads(sampled.contents, joined.contents, with_servers, version, settings.reload)
+    of_joins = list(_of_joins(revision, proxies, sampled, joined, version))
+    yield from of_joins
+    joins_reload = _reloads_by_design(revision) or any(each.kind is Kind.JOIN_RELOADS for each in of_joins)
+    yield from emptied_tables(proxies, _peers_section(sampled.text), joins_reload=joins_reload)
+
+
+def _of_joins(
+    revision: ConfigRevision, proxies: Sequence[Proxy], sampled: Desired, joined: Desired, version: str
+) -> Iterator[Finding]:
+    settings = revision.settings
+    # Server lines that break a rule would pass for lines that depend on the servers.
+    has_error = revision.broken_rules or any(map(has_unknown_algorithm, proxies))
+    if sampled.contents and joined.contents and settings.proxy.apply_mode == "runtime" and not has_error:
+        with_servers = [each for each in proxies if each.has_any_server]
+        yield from join_reloads(sampled.contents, joined.contents, with_servers, version, settings.reload)
+
+
+def _reloads_by_design(revision: ConfigRevision) -> bool:
+    """Return whether a join can reload HAProxy whatever the server lines are: it may bring a service, or a balancer."""
+    settings = revision.settings
+    has_balancers = revision.template.own_lines.may_name_balancers
+    return settings.proxy.apply_mode != "runtime" or bool(settings.declared) or has_balancers
+
+
+def _peers_section(text: str) -> str:
+    """Return the name of the first section `peers`; empty if there is none."""
+    sections = (line.section for line in config_lines(text))
+    return next((each.name for each in sections if each.keyword == "peers"), "")

@@ -219,10 +219,8 @@ def _of_service(service: _Service, first_lines: Iterable[int]) -> Iterator[Broke
     lines = _read(zip(first_lines, service.sections, strict=False)).servers
     servers = tuple(_samples(service.name))
     yield from _of_names(service.name, servers, lines, service.static)
-    for server in servers:
-        for line in lines:
-            if line.name == server.name:
-                yield from _of_line(line, server)
+    of_members = [(line, server) for server in servers for line in lines if line.name == server.name]
+    yield from _of_lines(of_members)
     for line in lines if service.weighted_by else ():
         if "agent-check" in line.options:  # by words, as in `is_disabled`
             has = f"service {service.name} has `{service.weighted_by}` in the settings"
@@ -244,7 +242,7 @@ def _of_names(
     for line in strange if missing else ():
         yield BrokenRule(
             "a server line that depends on servers has the name of none",
-            "write one line for each of `service.servers`, named `{{ server.name }}`",
+            "write one line for each of `service.servers`, which begins with `{{ server.line }}`",
             line.number,
             line.text,
         )
@@ -258,6 +256,18 @@ def _of_names(
         for line in found[1:]:
             remedy = "write one for each server"
             yield BrokenRule("a server has a second line", remedy, line.number, line.text)
+
+
+def _of_lines(of_members: Sequence[tuple[_Line, Server]]) -> Iterator[BrokenRule]:
+    """Yield the rules that the members' lines break; only one if a line without `server.line` breaks several."""
+    found = [rule for line, server in of_members for rule in _of_line(line, server)]
+    by_hand = [line for line, _ in of_members if not {"id", "weight"} <= set(line.options)]
+    if by_hand and len({rule.remedy for rule in found}) > 1:
+        what = "a hand-written server line lacks some of the member's id, weight, state and address"
+        remedy = "write `{{ server.line }}` in place of `server`, the name and the address, and keep the other options"
+        yield BrokenRule(what, remedy, by_hand[0].number, by_hand[0].text)
+    else:
+        yield from found
 
 
 def _of_line(line: _Line, server: Server) -> Iterator[BrokenRule]:

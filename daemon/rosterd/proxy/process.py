@@ -84,13 +84,15 @@ def _shown(read: Callable[[], T]) -> T | None:
 
 
 class Capability(IntEnum):
-    """Rights that the start of HAProxy may need, with the kernel's numbers."""
+    """Rights that HAProxy may need, with the kernel's numbers."""
 
     CHOWN = 0
     FOWNER = 3
     SETGID = 6
     SETUID = 7
     NET_BIND_SERVICE = 10
+    NET_ADMIN = 12
+    NET_RAW = 13
     SYS_CHROOT = 18
     SYS_RESOURCE = 24
 

@@ -1,4 +1,4 @@
-"""Predicts on which lines HAProxy's start will fail here, also before HAProxy has ever run.
+"""Predicts on which lines HAProxy will fail here, also before HAProxy has ever run.
 
 Without a running HAProxy, its rights are taken to be those that the image and the systemd unit give it. That is an
 assumption, so the results are only warnings. What `start_check` finds for a running HAProxy refuses a configuration.
@@ -14,6 +14,8 @@ import resource
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
+from ipaddress import ip_address
+from itertools import pairwise
 from pathlib import Path
 
 from rosterd.paths import PACKAGED_DROP_IN, UNIT_DROP_IN
@@ -25,12 +27,15 @@ from rosterd.proxy.referenced_files.references import references_in
 from rosterd.proxy.runtime_api.master import Version
 from rosterd.proxy.start_check import USER_OF_UNIT, listener_problems, needs_of, number_of, path_and_right_problems
 from rosterd.settings import ProxySettings
+from rosterd.system.network import read_addresses
 
 _GROUP_OF_UNIT = "rosterd"
 _FUTURE_GID = -1
 """Stands for that group until `rosterd init` creates it, as it does for a wheel."""
 _PROTECTED_LINKS = Path("/proc/sys/fs/protected_hardlinks")
 _QUIET = re.compile(r"""(?m)^Environment=.*[= ]-q\b""")
+_GRANTS_NET_RAW = re.compile(r"(?m)^(AmbientCapabilities|CapabilityBoundingSet) *=[\w ]*\bCAP_NET_(?:RAW|ADMIN)\b")
+_WITH_SOURCE = frozenset({"source", "server", "default-server", "server-template"})
 
 _SPARE_FILES = 10
 """HAProxy needs at least so many files besides those of `maxconn`, for its listeners and pipes."""
@@ -117,6 +122,43 @@ def lost_logs(text: str, proxy: ProxySettings, root: Path = Path("/")) -> Iterat
                     yield place, f"{path} does not exist, so this log is lost: write `{target}` in its place"
             case ["log", "stdout" | "stderr" | "fd@1" | "fd@2", *_] if _is_unit_quiet(root):
                 yield place, "the unit starts HAProxy with -q, so this log is lost: write `log /dev/log local0` instead"
+
+
+def failing_sources(
+    text: str, proxy: ProxySettings, running: ProcessContext | None, root: Path = Path("/")
+) -> Iterator[tuple[Line, str]]:
+    """Yield each line with `usesrc` if HAProxy may not use a foreign address. It starts, and its checks pass."""
+    context = running or _expected_context(proxy)
+    may_be_transparent = not (context.lacks(Capability.NET_RAW) and context.lacks(Capability.NET_ADMIN))
+    if "usesrc" not in text or may_be_transparent or (running is None and _has_unit_net_raw(root)):
+        return
+    why = (
+        "`usesrc` needs CAP_NET_RAW, which HAProxy lacks, so each connection to a server fails while its checks pass: "
+        "run `systemctl edit haproxy`, write `AmbientCapabilities=CAP_NET_RAW` and `CapabilityBoundingSet=CAP_NET_RAW` "
+        "under `[Service]`, and restart HAProxy. Without systemd, add `+net_raw` to each list of the `setpriv` that "
+        "starts it"
+    )
+    for line in config_lines(text):
+        sources = (value for keyword, value in pairwise(line.words) if keyword == "usesrc")
+        if line.words[0] in _WITH_SOURCE and any(map(_is_foreign, sources)):
+            yield (line.number, " ".join(line.written)), why
+
+
+def _is_foreign(source: str) -> bool:
+    """Return whether `usesrc` names a client, or an address that this machine lacks. Its own need no capability."""
+    for host in (source, source.rpartition(":")[0]):
+        with suppress(ValueError):
+            return ip_address(host.strip("[]")) not in read_addresses()
+    return source in ("client", "clientip") or source.startswith("hdr_ip(")
+
+
+def _has_unit_net_raw(root: Path) -> bool:
+    """Return whether a drop-in gives HAProxy that capability at its next start."""
+    keys: set[str] = set()
+    for file in (root / UNIT_DROP_IN).parent.glob("*.conf"):
+        with suppress(OSError):
+            keys.update(_GRANTS_NET_RAW.findall(file.read_text(encoding="utf-8", errors="replace")))
+    return keys == {"AmbientCapabilities", "CapabilityBoundingSet"}
 
 
 def _is_unit_quiet(root: Path) -> bool:

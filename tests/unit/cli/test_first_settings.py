@@ -42,6 +42,15 @@ def test_enter_accepts_each_default_and_changes_nothing() -> None:
     assert with_choices(text, choices) == text
 
 
+@pytest.mark.parametrize("match", [{"app": "shop"}, {"role": "shop/eu"}])
+def test_enter_keeps_a_match_without_a_usual_role(match: dict[str, str]) -> None:
+    loaded = Settings(services=[{"name": "web", "match": match}])
+    read, _ = answering("", "", "", "")
+    assert list(assignments(ask(Choices(), loaded, ADDRESSES, read), loaded)) == []
+    read, _ = answering("", "", "web", "")
+    assert ask(Choices(), loaded, ADDRESSES, read).role == "web"
+
+
 def test_known_answers_are_not_asked_for() -> None:
     """A machine with one address has no choice, and an option is an answer."""
     read, questions = answering("")

@@ -162,12 +162,24 @@ def test_broken_rule_is_reported_with_its_line_and_a_remedy(old: str, new: str, 
 
 def test_each_rule_is_reported_once_for_a_line() -> None:
     """The sample servers of three services break the same rule. A missing section is reported for each service."""
-    (weight, number) = broken(GOOD.replace(f" id {{{{ server.id }}}} {WEIGHT}", ""))
-    assert ("has no `id`" in weight, "has no `weight`" in number) == (True, True)
+    (number,) = broken(GOOD.replace(" id {{ server.id }}", ""))
+    assert "has no `id`" in number
     sentences = broken(GOOD.replace("{{ service.name }}\n", "{{ service.name }}s\n"))
     assert [sentence.split(":")[1] for sentence in sentences] == [
         f" service {name} has no section" for name in ("nodes", "shop", "db")
     ]
+
+
+@pytest.mark.parametrize("rest", ["{{ server.port }} check", "80 weight 5", "{{ server.port }} id {{ server.id }}"])
+def test_hand_written_line_gets_one_error_that_names_the_whole_line(rest: str) -> None:
+    (sentence,) = broken(GOOD.replace(LINE, f"    server {{{{ server.name }}}} {{{{ server.address }}}}:{rest}\n"))
+    assert sentence.startswith("t.j2:7: ")
+    assert "write `{{ server.line }}`" in sentence
+
+
+def test_options_behind_the_whole_line_get_an_error_each() -> None:
+    sentences = broken(GOOD.replace(LINE, "    {{ server.line }} weight 5 disabled\n"))
+    assert ("remove `weight 5`" in sentences[0], "is `disabled`" in sentences[1]) == (True, True)
 
 
 def test_agent_check_and_zone_preference_cannot_be_combined() -> None:

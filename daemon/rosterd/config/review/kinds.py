@@ -41,11 +41,15 @@ class Kind(Enum):
     PORT_SHARED = "port-shared", WARNING
     CLOSED_CHECK_PORT = "closed-check-port", WARNING, "../setups/shared-address.md"
     LOST_LOG = "lost-log", WARNING
+    USESRC_FAILS = "usesrc-fails", WARNING
     STALE_MOUNT = "stale-mount", WARNING
 
     # Servers and their traffic
     REPEATED_WRITE = "repeated-write", WARNING
     SECOND_WRITER = "second-writer", WARNING
+    JOIN_EMPTIES_TABLE = "join-empties-table", WARNING
+    NO_HEALTH_CHECK = "no-health-check", WARNING
+    LEAVE_CUTS_LONG_REQUESTS = "leave-cuts-long-requests", WARNING, "traffic.md#let-long-requests-finish"
     UNEQUAL_WEIGHTS = "unequal-weights", WARNING, "traffic.md#weights"
     DIFFERENT_OPTIONS = "different-options", WARNING
     DIFFERENT_PORT = "different-port", WARNING
@@ -91,6 +95,7 @@ class Kind(Enum):
     MOVING_SLOTS = "moving-slots", NOTE, "templates.md#servers-by-host-name"
     IDLE_WITHOUT_TIMEOUT = "idle-without-timeout", NOTE
     UNCHECKED_MEMBERS = "unchecked-members", NOTE
+    RELOAD_EMPTIES_TABLE = "reload-empties-table", NOTE
 
     def __init__(self, public_id: str, level: Level, page: str = "") -> None:
         self.id = public_id

@@ -7,10 +7,12 @@ from collections.abc import Iterable, Iterator
 from rosterd.config.review.finding import Finding
 from rosterd.config.review.kinds import Kind
 from rosterd.config.review.servers import active, fixed, members, name_of
+from rosterd.proxy.config_text.lines import ConfigLine
 from rosterd.proxy.config_text.proxies import Proxy
 from rosterd.services.servers import static_name
 from rosterd.settings import ServiceSettings
 from rosterd.weights.effective import full_weight
+from rosterd_node.shared.server_keywords import keywords_of
 
 _HAPROXYS_WEIGHT = "1"
 _CHECK_OPTIONS = frozenset(
@@ -76,18 +78,22 @@ def second_writer(proxy: Proxy) -> Iterator[Finding]:
 
 
 def unchecked_members(proxy: Proxy) -> Iterator[Finding]:
-    """Yield a finding if the section describes a health check that no member gets."""
-    described = [name_of(line) for line in proxy.all("option") if name_of(line) in _CHECK_OPTIONS]
+    """Yield a warning if no member gets a health check, and a note if the section describes one all the same."""
     lines = members(proxy)
-    is_checked = any(proxy.has_flag(line, "check") or proxy.value_of(line, "track") for line in lines)
-    if described and lines and not is_checked:
-        yield Finding(
-            Kind.UNCHECKED_MEMBERS,
-            f"{proxy.title} has `option {described[-1]}`, but the line in its loop lacks `check`, so a member gets "
-            "requests also while its application is down",
-            "write `check` on that line",
-            proxy.head.heading,
-        )
+    if not lines or any(_may_be_checked(proxy, line) for line in lines):
+        return
+    fact = f"the loop of {proxy.title} lacks `check`, so a member gets requests also while its application is down"
+    if proxy.has_flag(lines[0], "agent-check"):
+        fact += ". An agent check does not notice a dead machine"
+    yield Finding(Kind.NO_HEALTH_CHECK, fact, "write `check` after `{{ server.line }}`", proxy.head.heading)
+    if described := [name_of(line) for line in proxy.all("option") if name_of(line) in _CHECK_OPTIONS]:
+        fact = f"`option {described[-1]}` has no effect on the members of {proxy.title}"
+        yield Finding(Kind.UNCHECKED_MEMBERS, fact, "write `check` on the line in its loop", proxy.head.heading)
+
+
+def _may_be_checked(proxy: Proxy, server: ConfigLine) -> bool:
+    has_variable = any("$" in keyword for keyword in keywords_of(proxy.options_of(server)))
+    return has_variable or proxy.has_flag(server, "check") or bool(proxy.value_of(server, "track"))
 
 
 def fixed_choices(proxy: Proxy) -> Iterator[Finding]:

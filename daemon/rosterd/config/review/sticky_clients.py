@@ -14,6 +14,8 @@ from rosterd.settings import ServiceSettings
 
 _HASHES = frozenset({"source", "uri", "url_param", "hdr", "rdp-cookie", "hash"})
 
+_ALGORITHMS = _HASHES | {"roundrobin", "static-rr", "leastconn", "first", "random", "log-hash", "sticky"}
+
 _HASH_KEY_SINCE: Version = (3, 0)
 
 _WHOLE_ID_ON_RING = ((3, 0), (3, 1))
@@ -72,7 +74,7 @@ def failing_leaves(proxy: Proxy, service: ServiceSettings, facts: BackendFacts, 
 
 def moving_clients(proxy: Proxy, service: ServiceSettings, version: Version) -> Iterator[Finding]:
     """Yield a finding if a member's place on the hash ring depends on its name, which a restart may change."""
-    algorithm = proxy.value("balance").replace("(", " ").partition(" ")[0]
+    algorithm = _algorithm(proxy)
     is_by_address = all(proxy.value_of(line, "hash-key").startswith("addr") for line in members(proxy))
     is_id_by_address = service.sticky == "source" and version not in _WHOLE_ID_ON_RING
     if algorithm not in _HASHES or not service.match or is_by_address or is_id_by_address:
@@ -91,6 +93,16 @@ def moving_clients(proxy: Proxy, service: ServiceSettings, version: Version) -> 
         "agents do at each start without --exact-name",
         f"{remedy}. That edit moves them once",
     )
+
+
+def has_unknown_algorithm(proxy: Proxy) -> bool:
+    """Return whether HAProxy will refuse the `balance` line. Advice on that line would only hide its error."""
+    algorithm = _algorithm(proxy)
+    return bool(algorithm) and algorithm not in _ALGORITHMS and "$" not in algorithm
+
+
+def _algorithm(proxy: Proxy) -> str:
+    return proxy.value("balance").replace("(", " ").partition(" ")[0]
 
 
 def has_own_stickiness(proxy: Proxy, service: ServiceSettings) -> bool:

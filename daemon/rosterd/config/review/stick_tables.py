@@ -1,0 +1,99 @@
+"""Finds the stick rules whose table a reload empties. A table for a rate limit has no such rule."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from rosterd.config.review.finding import Finding
+from rosterd.config.review.kinds import Kind
+from rosterd.config.review.servers import name_of
+from rosterd.proxy.config_text.lines import ConfigLine
+from rosterd.proxy.config_text.proxies import Proxy
+
+_LOCAL_PEER = (
+    "`localpeer local` in `global`, and a section `peers reload` with the line "
+    "`peer local {{ proxy.wait_socket }}.peers`"
+)
+
+
+def emptied_tables(proxies: Sequence[Proxy], peers: str, *, joins_reload: bool) -> Iterator[Finding]:
+    """Yield a finding for each such table of a section. `peers` names the file's section of peers, if any."""
+    kind = Kind.JOIN_EMPTIES_TABLE if joins_reload else Kind.RELOAD_EMPTIES_TABLE
+    reload = "a reload, which a join or a leave can cause," if joins_reload else "a reload, as after an edit,"
+    for proxy in proxies:
+        rules = {_table_of(rule, proxy): rule for rule in proxy.all("stick")}
+        for table, rule in rules.items():
+            has_peers = _has_peers(table, proxies)
+            if _has_only_backups(proxy) and not (has_peers and _awaits_writer(table, proxies)):
+                fact = (
+                    f"in {proxy.title}, {reload} loses the server that `stick` has chosen, so the first `backup` line "
+                    "gets the new connections, and a database has two writers"
+                )
+                yield Finding(kind, fact, _lines_for_one_writer(proxy, peers), rule.text)
+            elif not has_peers:
+                fact = f"in {proxy.title}, {reload} empties the table of `stick`, so clients move to other servers"
+                yield Finding(kind, fact, _lines_for_peers(table, peers), rule.text)
+
+
+def _table_of(rule: ConfigLine, proxy: Proxy) -> str:
+    """Return the name of the table in `stick on PATTERN [table NAME]`."""
+    match rule.words:
+        case [_, _, _, "table", name, *_]:
+            return name
+    return proxy.name
+
+
+def _has_peers(table: str, proxies: Sequence[Proxy]) -> bool:
+    """A table that no proxy defines is in a section `peers`, or HAProxy refuses the file."""
+    lines = (line for proxy in proxies if proxy.name == table for line in proxy.all("stick-table"))
+    return all("peers" in line.words for line in lines)
+
+
+def _has_only_backups(proxy: Proxy) -> bool:
+    """Return whether one `backup` server at a time takes all connections."""
+    servers = [*proxy.all("server"), *proxy.all("server-template")]
+    are_backups = bool(servers) and all(proxy.has_flag(line, "backup") for line in servers)
+    return are_backups and "allbackups" not in map(name_of, proxy.all("option"))
+
+
+def _awaits_writer(table: str, proxies: Sequence[Proxy]) -> bool:
+    """Return whether an old worker keeps the table's entry, and connections to a new worker wait for it."""
+    is_tracked = is_awaited = False
+    for proxy in proxies:
+        for line in proxy.all("tcp-request"):
+            text = " ".join(line.words)
+            is_tracked |= " track-sc" in text and (table in line.words or proxy.name == table)
+            is_awaited |= f"table_server_id({table})" in text
+    return is_tracked and is_awaited
+
+
+def _lines_for_peers(table: str, peers: str) -> str:
+    remedy = f"add `peers {peers or 'reload'}` to the `stick-table` line of {table}"
+    return remedy if peers else f"{remedy}, with {_LOCAL_PEER}"
+
+
+def _lines_for_one_writer(proxy: Proxy, peers: str) -> str:
+    """Return the lines of examples/database, which says why each is needed."""
+    accept = f"tcp-request content accept if {{ int(1),table_server_id({proxy.name}) gt 0 }}"
+    track = f"tcp-request connection track-sc0 int(1) table {proxy.name}"
+    of_backend = [
+        f"stick-table type integer size 10 srvkey addr peers {peers or 'reload'}",
+        "stick on int(1)",
+        "tcp-request inspect-delay 5s",
+        accept,
+        "tcp-request content reject if { stopping }",
+        "tcp-request content accept if { date,sub(proc.started) gt 6 } || WAIT_END",
+    ]
+    places = ["`set-var proc.started date` in `global`"]
+    if not peers:
+        places.append(_LOCAL_PEER)
+    if proxy.head.keyword == "listen":
+        of_backend.insert(0, track)
+    else:
+        places.append(f"in its frontend {_quoted([track, 'tcp-request inspect-delay 500ms', f'{accept} || WAIT_END'])}")
+    places.append(f"and in place of its `stick` lines {_quoted(of_backend)}")
+    return f"`peers` alone does not prevent that; as in examples/database, write {'; '.join(places)}"
+
+
+def _quoted(lines: Sequence[str]) -> str:
+    return ", ".join(f"`{line}`" for line in lines)
