@@ -28,6 +28,7 @@ from rosterd.proxy.runtime_api.master import Version
 from rosterd.proxy.start_check import USER_OF_UNIT, listener_problems, needs_of, number_of, path_and_right_problems
 from rosterd.settings import ProxySettings
 from rosterd.system.network import read_addresses
+from rosterd_node.shared.setups import Setup, in_use
 
 _GROUP_OF_UNIT = "rosterd"
 _FUTURE_GID = -1
@@ -132,16 +133,28 @@ def failing_sources(
     may_be_transparent = not (context.lacks(Capability.NET_RAW) and context.lacks(Capability.NET_ADMIN))
     if "usesrc" not in text or may_be_transparent or (running is None and _has_unit_net_raw(root)):
         return
-    why = (
-        "`usesrc` needs CAP_NET_RAW, which HAProxy lacks, so each connection to a server fails while its checks pass: "
-        "run `systemctl edit haproxy`, write `AmbientCapabilities=CAP_NET_RAW` and `CapabilityBoundingSet=CAP_NET_RAW` "
-        "under `[Service]`, and restart HAProxy. Without systemd, add `+net_raw` to each list of the `setpriv` that "
-        "starts it"
-    )
+    cause = "`usesrc` needs CAP_NET_RAW, which HAProxy lacks, so each connection to a server fails while checks pass"
+    why = f"{cause}: {_how_to_give_net_raw(in_use())}"
     for line in config_lines(text):
         sources = (value for keyword, value in pairwise(line.words) if keyword == "usesrc")
         if line.words[0] in _WITH_SOURCE and any(map(_is_foreign, sources)):
             yield (line.number, " ".join(line.written)), why
+
+
+def _how_to_give_net_raw(setup: Setup) -> str:
+    under_supervisord = "add `+net_raw` to each list of the `setpriv` that starts HAProxy"
+    if setup is Setup.MACHINE:
+        return (
+            "write the lines `[Service]`, `AmbientCapabilities=CAP_NET_RAW` and `CapabilityBoundingSet=CAP_NET_RAW` "
+            f"into {Path('/', UNIT_DROP_IN).with_name('usesrc.conf')}, have systemd reload its units, and restart "
+            f"HAProxy. Under supervisord, {under_supervisord}"
+        )
+    if setup is Setup.OWN_IMAGE:
+        return f"{under_supervisord}, and let the container keep NET_RAW"
+    return (
+        "this image does not pass that capability on, so run the balancer from the packages, or give the servers the "
+        "client's address by `send-proxy` or `option forwardfor`"
+    )
 
 
 def _is_foreign(source: str) -> bool:
