@@ -317,6 +317,28 @@ async def test_server_that_recovers_during_the_reload_serves_again(proxy: Proxy)
         assert set(answers) == {b"HTTP/1.1 200 X\r\n"}
 
 
+async def test_server_returns_with_its_first_check_after_a_broken_check_is_corrected(proxy: Proxy) -> None:
+    """`rise` is out of reach. The server that is ill under the corrected check too gets no request."""
+    ill, well = Node(is_ill=True), Node()
+    check = WEB.check.model_copy(update={"rise": 100, "fast_interval_s": 0.1})
+    proxy.service = WEB.model_copy(update={"check": check.model_copy(update={"status": "418"})})
+    async with serving(ill, well):
+        lines = (ill.line(1), well.line(2))
+        await proxy.start(*lines)
+        await proxy.until(1, up=False)
+        await proxy.until(2, up=False)
+        proxy.service = WEB.model_copy(update={"check": check.model_copy(update={"fast_interval_s": 60.0})})
+        async with proxy.flow():
+            await proxy.reload(*lines)
+            await until(well.has_many_requests)
+
+        async def is_down_again() -> bool:
+            return not (await proxy.server(1)).stopping
+
+        await until(is_down_again)
+        assert ill.requests == 0
+
+
 async def test_weight_and_state_after_a_reload_come_from_the_configuration(proxy: Proxy) -> None:
     """The state file restores only the health."""
     ill, other, well = Node(is_ill=True), Node(is_ill=True), Node()

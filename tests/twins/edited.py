@@ -138,7 +138,7 @@ class Case:
         edit, row = self.edit, dict(fresh)
         stays_down = old["op_state"] == DOWN and self.manual_state != "maint" and not (edit.moves or edit.ends_health)
         if stays_down or edit.tracks_dead:
-            row["op_state"] = DOWN
+            row["op_state"] = UNTRIED if edit.changes_check else DOWN
         if self.keeps_manual_state:
             row["admin_state"] |= ADMIN_BITS[self.manual_state]
             if self.manual_state == "maint":

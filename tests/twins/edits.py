@@ -21,6 +21,8 @@ class Edit:
     """The server gets another name or endpoint, so that nothing is known of it."""
     ends_health: bool = False
     """No check of the new line could undo what the old one has found, or it was found at another address."""
+    changes_check: bool = False
+    """A server that is down needs only one check to return."""
     tracks_dead: bool = False
     service: dict = field(default_factory=dict)
     """The keys of a member's service that change too."""
@@ -30,9 +32,9 @@ def _options(start):
     """Return the edits that fit any line which begins like this."""
     return {
         "none": Edit(f"{start} check"),
-        "check port": Edit(f"{start} check port {{value}}", "8001", "8002"),
-        "check port removed": Edit(f"{start} check {{value}} 8001", "port", "maxconn"),
-        "check address": Edit(f"{start} check addr {{value}}", "{first}", "{second}"),
+        "check port": Edit(f"{start} check port {{value}}", "8001", "8002", changes_check=True),
+        "check port removed": Edit(f"{start} check {{value}} 8001", "port", "maxconn", changes_check=True),
+        "check address": Edit(f"{start} check addr {{value}}", "{first}", "{second}", changes_check=True),
         "check removed": Edit(f"{start} {{value}}", "check", "no-check", ends_health=True),
         "check added": Edit(f"{start} {{value}}", "no-check", "check"),
         "tracks a dead one above": Edit(f"{start} track above/dead", tracks_dead=True),

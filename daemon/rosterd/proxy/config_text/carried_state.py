@@ -4,6 +4,7 @@ The new process is as after a fresh start from its file, with these exceptions:
 
 - Health. A server that a check or its agent keeps out stays out, if it has not moved and something can bring it back.
   An ignored check stays off. A new server waits for its first check: see `untried_rows`.
+  So does a server that is down, after an edit of its check: see `edited_checks`.
 - A manual state lasts while the server's own line is unchanged.
 - A server with an unchanged host name keeps its last address if the name does not resolve, or if the name still lists
   it and the server is up or has a manual state. Otherwise it gets the first address. If it was down, it then waits for
@@ -25,6 +26,7 @@ from typing import NamedTuple
 
 from rosterd.model import AdminState, RunningServer, ServerKey
 from rosterd.model.running import WAIT_SERVER
+from rosterd.proxy.config_text.edited_checks import gets_fresh_start
 from rosterd.proxy.config_text.server_definitions import (
     PORTS,
     Configuration,
@@ -241,12 +243,19 @@ def _health_row(server: _Server) -> StateRow | None:
     if stays_out and shown.stopping:
         return row._replace(op_state=OpState.STOPPING, check=UNTRIED if shown.never_checked else FAILED)
     if stays_out or awaits_first_check:
-        return row._replace(op_state=OpState.DOWN)
+        return _down_row(row, server)
     if is_out_by_agent:
         return row  # it returns with the agent's next response, without `rise` checks
     if keeps_check and shown.ignores_check and shown.weight > 0:
         return StateRow(*server.key, server.endpoint.port, OpState.RUNNING, IGNORED, age_s=shown.age_s)
     return None
+
+
+def _down_row(row: StateRow, server: _Server) -> StateRow:
+    """Return the row of a server that needs `rise` checks, or only one if its check was edited."""
+    if gets_fresh_start(server.key, server.old, server.new):
+        return row._replace(op_state=OpState.STOPPING, check=UNTRIED)
+    return row._replace(op_state=OpState.DOWN)
 
 
 def _can_come_up(server: _Server) -> bool:
@@ -270,20 +279,9 @@ def _without_agent(shown: HealthRow) -> HealthRow:
 
 def _with_tracked_health(row: StateRow, rows: Mapping[ServerKey, StateRow], new: Configuration) -> StateRow:
     """Give a row the health of the server at the end of its chain of `track`."""
-    chain = [row.key]
-    while (tracked := _tracked_by(chain[-1], new)) and tracked not in chain:
-        chain.append(tracked)
-    checked = rows.get(chain[-1])
+    checked = rows.get(new.source_of_health(row.key))
     has_health = checked and (checked is row or checked.op_state is not OpState.STARTING)  # a ramp is no health
     return row._replace(op_state=checked.op_state if checked and has_health else OpState.RUNNING)
-
-
-def _tracked_by(key: ServerKey, new: Configuration) -> ServerKey | None:
-    targets = {each.options.track for each in new.servers.get(key, ())}
-    if len(targets) != 1:
-        return None
-    backend, _, name = targets.pop().rpartition("/")
-    return (backend or key[0], name) if name else None
 
 
 _MIN_RAMP_AGE_S = 2

@@ -13,7 +13,7 @@ from functools import cached_property, lru_cache
 from itertools import chain
 from typing import NamedTuple
 
-from rosterd.model import Address, Options, ServerKey
+from rosterd.model import Address, Options, ProxyOptions, ServerKey
 from rosterd.proxy.config_text.environment import Environment, conditions_in, expanded, expanded_words, variables_in
 from rosterd.proxy.config_text.lines import server_names, unquoted
 from rosterd.proxy.config_text.parser import Section, sections_of
@@ -55,6 +55,9 @@ class StartOptions(NamedTuple):
     disabled: bool
     weight: str
     slowstart: str
+    inter: str
+    check_connection: tuple[tuple[str, str], ...]
+    """The keywords that decide where a check connects, and how, with their values."""
 
 
 class ServerDefinition(NamedTuple):
@@ -65,6 +68,8 @@ class ServerDefinition(NamedTuple):
     endpoint: Endpoint | None
     has_variable_endpoint: bool
     options: StartOptions
+    proxy: ProxyOptions
+    """The options of its whole section, with those below the line."""
 
 
 @dataclass(frozen=True)
@@ -81,6 +86,26 @@ class Configuration:
     @cached_property
     def conditions(self) -> Counter[str]:
         return conditions_in(self.text, self.environment)
+
+    @cached_property
+    def deciding_for_sticky(self) -> frozenset[ServerKey]:
+        """The servers whose health is that of a server with sticky clients: their own, or a tracker's."""
+        sticky = (key for key, lines in self.servers.items() if any(each.proxy.persistence for each in lines))
+        return frozenset(map(self.source_of_health, sticky))
+
+    def source_of_health(self, key: ServerKey) -> ServerKey:
+        """Return the server at the end of a server's chain of `track`; without one, the server itself."""
+        chain = [key]
+        while (tracked := self._tracked_by(chain[-1])) and tracked not in chain:
+            chain.append(tracked)
+        return chain[-1]
+
+    def _tracked_by(self, key: ServerKey) -> ServerKey | None:
+        targets = {each.options.track for each in self.servers.get(key, ())}
+        if len(targets) != 1:
+            return None
+        backend, _, name = targets.pop().rpartition("/")
+        return (backend or key[0], name) if name else None
 
 
 def server_definitions(text: str, environment: Environment) -> Mapping[ServerKey, Sequence[ServerDefinition]]:
@@ -113,7 +138,9 @@ def _with_values(section: Section, environment: Environment) -> _SectionWithValu
 def _definitions_in(source: _SectionWithValues) -> Iterator[tuple[ServerKey, ServerDefinition]]:
     environment = dict(source.values)
     backend = expanded(source.section.written.head.name, environment)
-    for line, proxy in source.section.lines():
+    lines = list(source.section.lines())
+    _, at_end = lines[-1]
+    for line, proxy in lines:
         words = tuple(expanded_words(line.words, environment)) if "$" in line.text else line.words
         match words:
             case ["server", _, endpoint, *own] | ["server-template", _, _, endpoint, *own]:
@@ -122,7 +149,7 @@ def _definitions_in(source: _SectionWithValues) -> Iterator[tuple[ServerKey, Ser
                 continue
         for defaults in dict.fromkeys((proxy.certain_defaults, proxy.server_defaults)):  # they differ with `.if`
             options = _start_options({**_default_values(defaults, source.values), **_values(own)})
-            definition = ServerDefinition(line.words, _endpoint(endpoint), is_variable, options)
+            definition = ServerDefinition(line.words, _endpoint(endpoint), is_variable, options, at_end)
             yield from (((backend, name), definition) for name in server_names(words))
 
 
@@ -147,6 +174,14 @@ def _values(words: Iterable[str]) -> Mapping[str, str]:
     return values
 
 
+_NAMES_FOR_CHECKS = """
+    addr port healthcheck source usesrc interface namespace socks4 proto send-proxy send-proxy-v2 tcp-md5sig
+    check-alpn check-proto check-send-proxy check-sni check-ssl check-via-socks4 no-check-ssl no-send-proxy no-ssl
+    ssl alpn ca-file ciphers ciphersuites crl-file crt curves sigalgs ssl-max-ver ssl-min-ver verify verifyhost
+"""
+_FOR_CHECKS = frozenset(_NAMES_FOR_CHECKS.split())
+
+
 def _start_options(values: Mapping[str, str]) -> StartOptions:
     return StartOptions(
         check=bool(values.get("check")),
@@ -159,6 +194,8 @@ def _start_options(values: Mapping[str, str]) -> StartOptions:
         disabled=bool(values.get("disabled")),
         weight=values.get("weight", ""),
         slowstart=values.get("slowstart", ""),
+        inter=values.get("inter", ""),
+        check_connection=tuple((each, values[each]) for each in sorted(_FOR_CHECKS.intersection(values))),
     )
 
 

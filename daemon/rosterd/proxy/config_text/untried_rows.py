@@ -62,11 +62,12 @@ def _new_rows(
 ) -> Iterator[StateRow]:
     for name, server in wanted.items():
         is_new = name not in running or _moves(running[name], server)
-        if is_new and _can_be_untried(server) and (location := _location(server)):
+        if is_new and can_be_untried(server) and (location := _location(server)):
             yield StateRow(backend, name, location[1], OpState.STOPPING)
 
 
-def _can_be_untried(server: ServerDefinition) -> bool:
+def can_be_untried(server: ServerDefinition) -> bool:
+    """Return whether the state `stopping` keeps this server out until one check has passed, and no longer."""
     options = server.options
     says_how_it_starts = options.agent_check or options.init_state or options.disabled or options.track
     return not (says_how_it_starts or options.fall == "1" or server.has_variable_endpoint)

@@ -1,0 +1,29 @@
+"""Decides which servers that are down need only one passed check after a reload, and not `rise` of them. Pure.
+
+The result of a check that was edited says nothing about the new check: the edit may have undone a mistake. Such a
+server starts in the state `stopping`, as a new one does. HAProxy sends sticky clients to a stopping server, so a
+server stays down if it has any, or if a server that tracks it has.
+"""
+
+from __future__ import annotations
+
+from rosterd.model import ServerKey
+from rosterd.proxy.config_text.server_definitions import Configuration, ServerDefinition
+from rosterd.proxy.config_text.untried_rows import can_be_untried
+
+
+def gets_fresh_start(key: ServerKey, old: Configuration, new: Configuration) -> bool:
+    """Return whether a server that is down in the process of `old` returns with its first check under `new`."""
+    before = old.servers.get(key, ())
+    after = new.servers[key]
+    if not before or set(map(_check_of, before)) == set(map(_check_of, after)):
+        return False
+    return all(each.options.check and can_be_untried(each) for each in after) and key not in new.deciding_for_sticky
+
+
+def _check_of(server: ServerDefinition) -> tuple[object, ...]:
+    """Return all that decides whether a single check passes. `rise`, `fall` and the pace of checks do not."""
+    lines = server.proxy.check_lines
+    has_timeout = any(line.startswith("timeout check ") for line in lines)
+    interval_as_timeout = "" if has_timeout else server.options.inter
+    return lines, server.options.check_connection, interval_as_timeout
