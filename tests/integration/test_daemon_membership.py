@@ -12,6 +12,7 @@ import pytest
 
 from demo.traffic.load import last_answer
 from rosterd.model import AdminState
+from rosterd.proxy.config_text.notice import without_notice
 from testbed.balancer import SECOND_PORTS, Balancer, WebNode
 from testbed.haproxy_process import BINARY
 from testbed.loopback import free_address
@@ -267,7 +268,7 @@ def test_commands_agree_with_the_daemon(balancer: Balancer, web: WebNode) -> Non
     # Other tests of this balancer leave invalid members behind.
     assert all("warning: left out" in line for run in done for line in run.stderr.splitlines())
     rendered, plan, members, status, members_shown, status_shown = (run.stdout for run in done)
-    assert rendered == balancer.haproxy.config.read_text()
+    assert rendered == without_notice(balancer.haproxy.config.read_text())
     planned = json.loads(plan)
     assert (planned.pop("action"), planned.pop("refused"), planned.pop("lines_total")) == ("nothing", "", 0)
     assert set(planned) == {"reasons", "commands", "waits", "lines", "diff", "left", "survived", "certificates"}

@@ -120,7 +120,7 @@ def build_dependencies(
     proxy, clock, pid = settings.proxy, time.monotonic, os.getpid()
     socket = HAProxySocket(proxy.master_socket, proxy.socket_timeout_s)
     master = Master(socket, proxy.reload_timeout_s, proxy.stderr_file)
-    file = ConfigFile(proxy.config_file, proxy.state_dir)
+    file = ConfigFile(proxy.config_file, proxy.state_dir, proxy.template_file.absolute())
     writers = StateWriters()
     referenced = FileTracker(Store(proxy.config_file, proxy.state_dir), ReferenceFinder(proxy, master).find, writers)
     return Dependencies(

@@ -11,6 +11,8 @@ Rules:
 - The last known good copy is a text that HAProxy was proven to run. It is in the state directory, so it survives
   damage to the file.
 - A text that HAProxy rejected is kept beside the file, so that the line numbers in HAProxy's messages can be looked up.
+- The file says that it is generated (`notice`). Callers pass and get texts without that comment, and no copy has it.
+- Before someone else's edit of the file is overwritten, the edited file is copied beside it. Only the last one is kept.
 - Every `OSError` becomes a `ConfigFileError` that names the path and what to do about it.
 """
 
@@ -21,11 +23,14 @@ import errno
 import os
 from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 from rosterd.errors import ConfigFileError
 from rosterd.paths import COUNTERS_SUFFIX, HOST_MAP_SUFFIX, SERVER_STATE_SUFFIX
 from rosterd.proxy.config_text.host_map import map_of
+from rosterd.proxy.config_text.notice import is_intact, with_notice, without_notice
 from rosterd.proxy.config_text.state_file import NO_HEALTH
+from rosterd.proxy.inherited_file import is_own_work
 from rosterd.system.files import (
     Rights,
     Stamp,
@@ -52,21 +57,35 @@ _REMEDIES = {
 }
 
 
-class ConfigFile:
-    """The file at `path` that HAProxy starts from, with a last known good copy in `state_dir`."""
+class OverwrittenEdit(NamedTuple):
+    """Someone else's edit of the file: where its copy is, or why there is none."""
 
-    def __init__(self, path: Path, state_dir: Path) -> None:
+    copy: Path | None
+    error: str | None = None
+
+
+class ConfigFile:
+    """The file at `path` that HAProxy starts from, with a last known good copy in `state_dir`.
+
+    The daemon, which generates the file, names its `template`. Without one, no notice is written and no edit is kept.
+    """
+
+    def __init__(self, path: Path, state_dir: Path, template: Path | None = None) -> None:
         # A link stays: the file that it points to is replaced.
         self._target = Path(os.path.realpath(path))
         self.good = state_dir / f"{path.name}.good"
         self._pending = self._target.with_name(f".{self._target.name}.pending")
         self._rejected = self._target.with_name(f"{self._target.name}.rejected")
+        self._edited = self._target.with_name(f"{self._target.name}.edited")
+        self._inherited: str | None = None
+        """rosterd's own content from before this process, while the file could not be given a notice."""
         self._marked: str | None = None
         self._text: str | None = None
         self._seen: Stamp = ()
         self._is_being_replaced = False
         self.path = path
         self.state_dir = state_dir
+        self.template = template
         self.server_state = self._target.with_name(f"{self._target.name}{SERVER_STATE_SUFFIX}")
         """The server state file beside the configuration file; a reload keeps the servers' health by it."""
         self._counters = self._target.with_name(f"{self._target.name}{COUNTERS_SUFFIX}")
@@ -82,7 +101,9 @@ class ConfigFile:
             return self._text
         stamp = stamp_of(self._target)
         if not stamp or self._seen != stamp:
-            self._text, self._seen = _read(self._target), stamp
+            content = _read(self._target)
+            self._text = content and without_notice(content)
+            self._seen = stamp
         return self._text
 
     def read_good(self) -> str | None:
@@ -109,9 +130,22 @@ class ConfigFile:
             self._write_hosts(self.read() or "")
             if stamp_of(self._counters):
                 self.write_counters("")
-        for path in (self._target, self.good, self._rejected, self._hosts, self.server_state, self._counters):
+        with contextlib.suppress(ConfigFileError):  # the next write adds the notice
+            self._renew_notice()
+        copies = (self.good, self._rejected, self._edited)
+        for path in (self._target, *copies, self._hosts, self.server_state, self._counters):
             with contextlib.suppress(ConfigFileError):  # such as on a read-only disk; the next write replaces it
                 self.discard(place_beside(path))
+
+    def _renew_notice(self) -> None:
+        """Give a valid notice to a file of rosterd's that lacks one, so that each later edit is noticed."""
+        content = _read(self._target)
+        if content is None or not is_own_work(content, self._target.parent):
+            return
+        text = without_notice(content)
+        if self._content_for(text) != content:
+            self._inherited = content
+            self._write_anew(text)
 
     def write_candidate(self, text: str) -> Path:
         """Write `text` to a new file beside the file, with the file's mode and owner, and return where."""
@@ -119,29 +153,33 @@ class ConfigFile:
             self._write_hosts(text)
         if self.reads_counters(text) and not stamp_of(self._counters):  # HAProxy warns of a missing file
             self.write_counters("")
-        return self._write_beside(self._target, text)
+        return self._write_beside(self._target, self._content_for(text))
+
+    def _content_for(self, text: str) -> str:
+        return text if self.template is None else with_notice(text, str(self.template))
 
     def discard(self, candidate: Path) -> None:
         """Remove a candidate that is not needed; an absent one is no error."""
         with _file_errors(candidate):
             candidate.unlink(missing_ok=True)
 
-    def install(self, candidate: Path) -> None:
+    def install(self, candidate: Path) -> OverwrittenEdit | None:
         """Replace the file by a candidate, and the map of host names by the candidate's.
 
-        The candidate no longer exists afterwards.
+        The candidate no longer exists afterwards. Returns the edit that it has overwritten, if there was one.
         """
         self._is_being_replaced = bool(self._seen)
         try:
-            self._install(candidate)
+            return self._install(candidate)
         finally:
             self._seen = ()
             self._is_being_replaced = False
 
-    def _install(self, candidate: Path) -> None:
+    def _install(self, candidate: Path) -> OverwrittenEdit | None:
         with _file_errors(candidate):
             flush(candidate)  # some disks report only now that they are full: nothing has changed yet
         self._write_hosts(_read(candidate) or "")
+        edit = self._keep_edit()
         with _file_errors(self._target):
             try:
                 put_in_place(candidate, self._target)
@@ -150,14 +188,30 @@ class ConfigFile:
                     raise
                 put_in_place(candidate, self._pending)
                 self._copy_over(self._pending)
+        self._inherited = None
+        return edit
 
-    def write(self, text: str) -> None:
-        """Replace the file's content by `text` in one step, unless it is the same."""
-        if self.read() == text:
-            return
+    def _keep_edit(self) -> OverwrittenEdit | None:
+        """Copy the file if someone else has changed it. A failure does not hold up the new configuration."""
+        if self.template is None or stamp_of(self._pending):  # an interrupted copy has left a mix of two texts
+            return None
+        try:
+            content = _read(self._target)
+            if not content or content == self._inherited or is_intact(content):
+                return None
+            self._replace(self._edited, content)
+        except ConfigFileError as error:
+            return OverwrittenEdit(None, str(error))
+        return OverwrittenEdit(self._edited)
+
+    def write(self, text: str) -> OverwrittenEdit | None:
+        """Replace the file's content by `text` in one step, unless it is the same. Returns as `install` does."""
+        return None if self.read() == text else self._write_anew(text)
+
+    def _write_anew(self, text: str) -> OverwrittenEdit | None:
         candidate = self.write_candidate(text)
         try:
-            self.install(candidate)
+            return self.install(candidate)
         finally:
             self.discard(candidate)
 

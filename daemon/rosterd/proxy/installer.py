@@ -28,7 +28,7 @@ from rosterd.errors import (
 )
 from rosterd.model import ServerKey
 from rosterd.proxy.config_check import check
-from rosterd.proxy.config_file import ConfigFile
+from rosterd.proxy.config_file import ConfigFile, OverwrittenEdit
 from rosterd.proxy.config_text.server_definitions import server_definitions
 from rosterd.proxy.config_text.state_file import late_names_in
 from rosterd.proxy.kept_state import LastState, ReloadContext, kept_counters, kept_health
@@ -314,8 +314,20 @@ class Installer:
         async with self._candidate(text) as candidate:
             passed = passed or await self._check(candidate, text)
             started = self._clock()
-            await _to_its_end(lambda: self.file.install(candidate))
+            self._log_overwritten(await _to_its_end(lambda: self.file.install(candidate)))
             return Followed(passed.warnings, passed.took_s, self._clock() - started)
+
+    def _log_overwritten(self, edit: OverwrittenEdit | None) -> None:
+        if edit is None:
+            return
+        log.warning(
+            "config_file.edit_overwritten",
+            path=str(self.file.path),
+            copy=edit.copy and str(edit.copy),
+            error=edit.error,
+            effect="if HAProxy has loaded the edit, it loses it at its next reload",
+            remedy=f"make the change in {self.file.template}",
+        )
 
     def _just_passed(self, text: str) -> _Passed | None:
         """A text may be checked or written while its reload waits. One check does for both."""
@@ -374,19 +386,20 @@ class Installer:
     async def _restore(self, before: str | None, failure: ProxyError) -> None:
         """Restore the last known good text, or the text before the failure if none was ever proven."""
         try:
-            is_restored = await _to_its_end(partial(self._put_back, before))
+            is_restored, edit = await _to_its_end(partial(self._put_back, before))
         except ConfigFileError as error:
             raise ConfigFileError(f"{failure}; and the last good file could not be put back: {error}") from failure
+        self._log_overwritten(edit)
         if is_restored:
             log.info("config_file.restored", path=str(self.file.path))
 
-    def _put_back(self, before: str | None) -> bool:
-        """Write the text to restore; False if there is none."""
+    def _put_back(self, before: str | None) -> tuple[bool, OverwrittenEdit | None]:
+        """Write the text to restore. Return whether there is one, and the edit that it has overwritten."""
         good = self.file.read_good()
         text = before if good is None else good
-        if text is not None:
-            self.file.write(text)
-        return text is not None
+        if text is None:
+            return False, None
+        return True, self.file.write(text)
 
 
 async def _no_references(_text: str) -> dict[str, Reference]:
