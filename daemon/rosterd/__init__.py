@@ -1,3 +1,3 @@
 """rosterd keeps HAProxy in step with a Serf cluster."""
 
-__version__ = "0.11.0"
+__version__ = "0.12.0"

@@ -2,8 +2,8 @@
 
     python -m tests.compat.freeze_balancer COMMIT
 
-adds them to frozen/COMMIT, with the files of a member that has an exact name. It needs root, and no engine.
-Never edit a record.
+adds them to frozen/COMMIT, with a recording, and the files of a member that has an exact name. It needs root, and no
+engine. Never edit a record.
 """
 
 import json
@@ -11,7 +11,8 @@ import os
 import sys
 import tempfile
 from base64 import b64encode
-from contextlib import ExitStack
+from contextlib import ExitStack, closing, contextmanager
+from http.client import HTTPConnection
 from pathlib import Path
 from unittest.mock import patch
 
@@ -29,6 +30,21 @@ from tests.support.node_machine import KEY, node_machine
 
 ROTATED_KEY = b64encode(b"the key after a rotation".ljust(32)).decode()
 PREPARE_CONTAINER = "import json, sys; from rosterd_node import container; container.prepare(json.loads(sys.argv[1]))"
+# The modules in this program are those of 0.11.0.
+WRITE_LATE_NAME = """
+from rosterd.proxy.config_text.state_file import content_of
+print(content_of([], ["localhost"]), end="")
+"""
+LONG_HOLDS = {
+    "ROSTERD_POLICY__STABLE_ADDRESSES": "true",
+    "ROSTERD_POLICY__HOLD_S": "600",
+    "ROSTERD_POLICY__MAX_HOLD_S": "600",
+    "ROSTERD_PROXY__DRAIN_TIMEOUT_S": "600",
+    "ROSTERD_PROXY__SERVER_TIMEOUT_S": "600",
+}
+WITH_CUTTING_MAINTENANCE = """{% extends "rosterd:shipped" %}
+{% block server_options %} on-marked-down shutdown-sessions{% endblock %}
+"""
 WITH_OWN_SERVER = """{% extends "rosterd:shipped" %}
 {% block backend %}
     server sorry 127.0.0.1:9 backup
@@ -91,6 +107,19 @@ def record_snapshots(release, folder):
     return records | {"serf-alone.snapshot": snapshot.read_text()}
 
 
+def leave_with_state(balancer, web):
+    """End the agent, and wait until the daemon has stored that. `Balancer.remove` would end the manual state."""
+
+    def is_stored():
+        rows = rows_of(balancer.directory / "manual-states.json")
+        return any(row["server"] == web.name and row["awaits_return"] for row in rows)
+
+    balancer.leave(web)
+    web.agent.wait()
+    balancer.until(is_stored, f"the leave of {web.name}")
+    balancer.wait_converged()
+
+
 def record_manual_states(release, folder):
     """web0 serves beside a server of the template. web1 has left while it was drained, and web2 in maintenance."""
     with ShippedBalancer(folder, release) as balancer:
@@ -101,7 +130,7 @@ def record_manual_states(release, folder):
         balancer.wait_served(web0, web1, web2)
         for web, state in ((web1, "drain"), (web2, "maint")):
             balancer.succeed(release, state, "--local", web.name)
-            balancer.remove(web)
+            leave_with_state(balancer, web)
         balancer.wait_converged()
         assert balancer.daemon.end() == 0
     config = balancer.haproxy.config.read_text().replace(str(folder), "/var/lib/rosterd")
@@ -128,11 +157,6 @@ def record_states_of_ports(release, folder):
             balancer.wait_joined(web)
             return web
 
-        def leave(web):
-            balancer.leave(web)
-            balancer.wait_gone(f"{web.name}:3002")
-            web.agent.wait()
-
         balancer.daemon.environ["ROSTERD_POLICY__STABLE_ADDRESSES"] = "true"
         balancer.start()
         balancer.wait_served(balancer.add_web(name="web0"))
@@ -141,8 +165,8 @@ def record_states_of_ports(release, folder):
         balancer.succeed(release, "maint", "--local", "web1")
         balancer.haproxy.ask("set server nodes/web2:3002 state drain")
         balancer.until(lambda: "web2" in file.read_text(), "the note of one port")
-        leave(web1)
-        leave(web2)
+        leave_with_state(balancer, web1)
+        leave_with_state(balancer, web2)
         join(web1.server, "web1")
         balancer.until(lambda: sum(bool(row["returned_at"]) for row in rows_of(file)) == 2, "the return")
         balancer.wait_converged()
@@ -152,6 +176,64 @@ def record_states_of_ports(release, folder):
 
 def rows_of(file):
     return json.loads(file.read_bytes())["servers"]
+
+
+def prepare_for_absences(balancer):
+    """Let no hold, drain or request end by itself, let maintenance cut requests, and give servers the tag `rack`."""
+    balancer.daemon.environ |= LONG_HOLDS
+    settings = balancer.daemon.settings_file
+    settings.write_text(
+        settings.read_text().replace('name = "nodes"\n', 'name = "nodes"\ntags = { rack = "r[0-9]" }\n')
+    )
+    balancer.edit_template(WITH_CUTTING_MAINTENANCE)
+
+
+@contextmanager
+def open_request(balancer, web):
+    """Yield a connection whose request waits in this web node until `release`. No other one may serve yet."""
+    with closing(HTTPConnection(balancer.address, balancer.haproxy.port, timeout=60)) as connection:
+        connection.request("GET", "/hold")
+        balancer.until(lambda: f"srv={web.name}" in balancer.haproxy.ask("show sess"), "the request to arrive")
+        yield connection
+
+
+def record_away_servers(release, folder):
+    """web0 serves, and web4 is in maintenance. The others have left with a manual state.
+
+    web1 is in maintenance. web2 is drained, and still has a request. web3 was enabled while it was away.
+    """
+    file = folder / "manual-states.json"
+
+    def stored(field):
+        return {row["server"] for row in json.loads(file.read_bytes())[field]}
+
+    with ShippedBalancer(folder, release) as balancer:
+        prepare_for_absences(balancer)
+        balancer.start()
+        web2 = balancer.add_web(name="web2")
+        balancer.wait_served(web2)
+        with open_request(balancer, web2):
+            web1 = balancer.add_web(name="web1", node="machine1", rack="r1", weight="50")
+            web0, web3, web4 = (balancer.add_web(name=name) for name in ("web0", "web3", "web4"))
+            balancer.wait_served(web0, web1, web3, web4)
+            for web, state in ((web1, "maint"), (web2, "drain"), (web3, "maint"), (web4, "maint")):
+                balancer.succeed(release, state, "--local", web.name)
+            for web in (web1, web2, web3):
+                balancer.leave(web)
+                balancer.until(lambda web=web: web.name in stored("away"), f"{web.name} to be away")
+            balancer.wait_converged()
+            balancer.haproxy.ask("enable server nodes/web3")
+            balancer.until(lambda: stored("enabled") == {"web3"}, "the enabled server")
+            balancer.wait_converged()
+            recording = balancer.succeed(release, "record", "-")
+            assert balancer.daemon.end() == 0
+    recording = recording.replace(str(folder), "/var/lib/rosterd").replace(str(release.tree), "/opt/rosterd")
+    return {"manual-states-away.json": file.read_text(), "recording": recording}
+
+
+def record_late_name(release, _):
+    """A container has replaced another one, and the lookup of `localhost` has come too late for that."""
+    return {"haproxy.cfg.server-state": release.python("-c", WRITE_LATE_NAME)}
 
 
 def record_guard(release, folder):
@@ -222,6 +304,8 @@ RECORDS = (
     record_snapshots,
     record_manual_states,
     record_states_of_ports,
+    record_away_servers,
+    record_late_name,
     record_guard,
     record_exact_name,
     record_keyring,

@@ -2,31 +2,31 @@
 
 import asyncio
 import json
+import os
 import shutil
 import time
 from pathlib import Path
 
 import pytest
 
-from rosterd.daemon.stored_notes import StoredNotes
 from rosterd.model import AdminState
 from rosterd.notify.receivers import Receiver
 from rosterd.notify.store import Store
 from rosterd.reconcile.guard_file import GuardFile
-from rosterd.reconcile.manual_notes import ManualNotes
 from rosterd.system.state_writer import StateWriters
 from rosterd_node import container, serf_snapshot
 from rosterd_node.agent_settings import read_settings
 from rosterd_node.member.membership import parse_settings
 from rosterd_node.serf_agent import keeps_name
+from testbed import forked_rosterd
 from testbed.balancer import Balancer
 from testbed.loopback import free_address
 from testbed.polling import until
 from testbed.receivers import webhook
 from testbed.serf_agent import SerfAgent
-from tests.compat.freeze_balancer import PREPARE_CONTAINER, ROTATED_KEY, container_environ
+from tests.compat.freeze_balancer import PREPARE_CONTAINER, ROTATED_KEY, WITH_OWN_SERVER, container_environ
 from tests.compat.frozen_engine import FROZEN, lost_in
-from tests.compat.releases import V0_8, V0_9, V0_10, since
+from tests.compat.releases import V0_8, V0_9, V0_10, V0_11, since
 from tests.support.balancer_agent import balancer_agent, members_of
 from tests.support.node_machine import KEY
 
@@ -34,11 +34,13 @@ MEMBERS = {
     V0_8: {"lb-8bbd14": "127.77.0.4:7946", "web1": "127.77.0.5:7946"},
     V0_9: {"lb-89aef2": "127.77.47.4:7946", "web1": "127.77.47.5:7946"},
     V0_10: {"lb-08f008": "127.77.106.4:7946", "web1": "127.77.106.5:7946"},
+    V0_11: {"lb-1f5716": "127.77.28.4:7946", "web1": "127.77.28.5:7946"},
 }
 
 each_record = pytest.mark.parametrize("commit", since(V0_8))
 since_0_9 = pytest.mark.parametrize("commit", since(V0_9))
 since_0_10 = pytest.mark.parametrize("commit", since(V0_10))
+since_0_11 = pytest.mark.parametrize("commit", since(V0_11))
 each_snapshot = pytest.mark.parametrize("name", ["serf.snapshot", "serf-alone.snapshot"])
 
 REWRITE_MESSAGES = """
@@ -50,8 +52,13 @@ store.write(store.read())
 
 READ_GUARD = """
 import pathlib, sys
+from rosterd import __version__
 from rosterd.reconcile.guard_file import GuardFile
-print(*sorted(GuardFile(pathlib.Path(sys.argv[1])).read()))
+arguments = [pathlib.Path(sys.argv[1])]
+if __version__ != "0.10.0":
+    from rosterd.system.state_writer import StateWriters
+    arguments.append(StateWriters())
+print(*sorted(GuardFile(*arguments).read()))
 """
 
 
@@ -119,15 +126,16 @@ def test_agent_finds_the_member_of_a_snapshot(tmp_path, name):
 @pytest.mark.stored_data
 def test_members_return_with_their_manual_states(tmp_path, commit):
     file, before = tmp_path / "manual-states.json", json.loads(recorded(commit, "manual-states.json"))
-    for row in before["servers"]:
-        row["address"] = free_address()
+    addresses = {row["server"]: free_address() for row in before["servers"]}
+    for row in (*before["servers"], *before.get("away", ())):
+        row["address"] = addresses[row["server"]]
     file.write_text(compact := json.dumps(before))
     with Balancer(tmp_path, {"policy": {"stable_addresses": True}}) as balancer:
         balancer.start()
         for row in before["servers"]:
             balancer.add_web(row["address"], row["server"])
             # One at a time, so that the notes differ from the stored ones in between, and are written.
-            balancer.until(lambda row=row: row["server"] in balancer.running_names(), "the server")
+            balancer.until(lambda row=row: balancer.daemon.server(row["server"]), "the server")
             balancer.wait_converged()
         assert balancer.running_server("web1").state is AdminState.DRAIN
         assert balancer.running_server("web2").state is AdminState.MAINT
@@ -135,6 +143,8 @@ def test_members_return_with_their_manual_states(tmp_path, commit):
         for row in before["servers"]:
             if row.get("awaits_return"):
                 row.update(awaits_return=False, returned_at=pytest.approx(time.time(), abs=600))
+            row.pop("worker", None)  # HAProxy has another one now
+        before.pop("away", None)  # all have returned
         assert lost_in(json.loads(file.read_bytes()), before) == []
 
 
@@ -144,7 +154,9 @@ def test_only_the_own_servers_of_a_stored_configuration_serve_at_a_start(tmp_pat
     file = Path(shutil.copy(FROZEN / commit / "haproxy.cfg", tmp_path))
     container.disable_stored_servers(tmp_path)
     servers = [line.split() for line in file.read_text().splitlines() if line.startswith("    server ")]
-    assert {words[1]: words[-1] for words in servers[-2:]} == {"sorry": "backup", "web0": "disabled"}
+    away = {"web1": "disabled", "web2": "disabled"} if commit in since(V0_11) else {}
+    last_words = {words[1]: words[-1] for words in servers if not words[1].startswith("rosterd:")}
+    assert last_words == {"sorry": "backup", "web0": "disabled", **away}
 
 
 @since_0_9
@@ -175,31 +187,41 @@ def test_written_off_machines_outlive_an_upgrade_and_a_rollback(tmp_path, commit
 
 @since_0_10
 @pytest.mark.stored_data
-def test_manual_states_of_ports_and_the_time_of_a_return_open_whole(tmp_path, commit):
-    async def restored(more):
-        StoredNotes(tmp_path, notes := ManualNotes(), writers := StateWriters())
-        notes.restore({**notes.all, **more})
-        await writers.retry()
-        return notes.all
-
-    file = Path(shutil.copy(FROZEN / commit / "manual-states-of-ports.json", tmp_path / "manual-states.json"))
-    before = json.loads(file.read_bytes())
-    found = asyncio.run(restored({}))
-    assert {name: (note.state, note.is_of_machine) for (_, name), note in found.items()} == {
-        "web1:3001": (AdminState.MAINT, True),
-        "web1:3002": (AdminState.MAINT, True),
-        "web2:3002": (AdminState.DRAIN, False),
-    }
-    file.unlink()
-    asyncio.run(restored(found))
-    assert lost_in(json.loads(file.read_bytes()), before) == []
-
-
-@since_0_10
-@pytest.mark.stored_data
 def test_machine_keeps_its_exact_name_unless_it_has_lost_it(tmp_path, commit):
     variables = parse_settings(recorded(commit, "agent.env"))
     settings = read_settings(variables | {"NODE_RUN": str(tmp_path)})
     assert keeps_name(settings)
     shutil.copy(FROZEN / commit / "name-lost", tmp_path)
     assert not keeps_name(settings)
+
+
+# --- What 0.11.0 has added, besides test_frozen_manual_states.py ------------------------------------------------------
+
+
+@since_0_11
+@pytest.mark.stored_data
+def test_recording_with_an_enabled_server_is_decided_alike(commit):
+    recording = recorded(commit, "recording")
+    done = forked_rosterd.run(("replay", "--json", "-"), os.environ, recording, 90)
+    replayed = json.loads(done.stdout)
+    assert replayed["decisions"] == recording.count("\n") - 1
+    assert [each for each in replayed["differences"] if each["server"] == "web3"] == []
+
+
+@since_0_11
+@pytest.mark.stored_data
+def test_daemon_looks_up_the_name_that_a_replacement_has_left_to_it(tmp_path, commit):
+    def address():
+        return str(balancer.running_server("sorry").address)
+
+    with Balancer(tmp_path) as balancer:
+        balancer.edit_template(WITH_OWN_SERVER.replace("127.0.0.1", "ipv4@localhost"))
+        balancer.start()
+        balancer.wait_converged()
+        assert balancer.daemon.end() == 0
+        balancer.haproxy.ask(f"set server nodes/sorry addr {free_address()}")
+        assert address() != "127.0.0.1"
+        shutil.copy(FROZEN / commit / "haproxy.cfg.server-state", tmp_path)
+        balancer.daemon.start()
+        assert "a late answer" in balancer.daemon.wait_event("proxy.reloaded")["reasons"][0]
+        assert address() == "127.0.0.1"

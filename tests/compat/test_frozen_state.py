@@ -15,7 +15,7 @@ from rosterd.serf.missing_search import MissingSearch
 from rosterd.system.state_writer import StateWriters
 from rosterd_node.hosts import config, twins
 from tests.compat.frozen_engine import FROZEN
-from tests.compat.releases import V0_7, V0_8, V0_9, V0_10, since
+from tests.compat.releases import V0_7, V0_8, V0_9, V0_10, V0_11, since
 
 pytestmark = pytest.mark.stored_data
 
@@ -35,6 +35,10 @@ ADMISSIONS = {
     V0_10: {
         "web1": twins.Admission(number=1798970908, address="10.213.228.11"),
         "web2": twins.Admission(number=1798970936, address="10.213.228.12"),
+    },
+    V0_11: {
+        "web1": twins.Admission(number=1799076997, address="10.213.187.11"),
+        "web2": twins.Admission(number=1799077007, address="10.213.187.12"),
     },
 }
 
