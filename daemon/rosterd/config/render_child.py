@@ -24,15 +24,21 @@ if TYPE_CHECKING:
 
 CPU_S = 2.0
 CPU_PER_SERVICE_S = 0.001
+CHARACTERS_PER_CPU_S = 50_000
 LENGTH = struct.Struct("!Q")
 TEXTS, MISTAKE = b"T", b"M"
 FORK = "fork"
 """The request for a copy of the process. It comes with two sockets: one for the copy's requests, and its lifeline."""
+COMPILE = "compile"
+"""With a template, the request to compile it. Its response is empty, whatever mistakes the template has."""
 EXIT_CODE = struct.Struct("!i")
 
 
-def max_cpu_s(variables: Iterable[Variables]) -> float:
-    return CPU_S + CPU_PER_SERVICE_S * sum(len(each.services) for each in variables)
+def max_cpu_s(template: Template, variables: Iterable[Variables] = ()) -> float:
+    """Return the CPU time in which a template has to be compiled, and rendered with each of these variables."""
+    characters = len(template.source) + sum(len(part.source) for part in template.parts if not part.is_shipped)
+    services = sum(len(each.services) for each in variables)
+    return CPU_S + characters // CHARACTERS_PER_CPU_S + CPU_PER_SERVICE_S * services
 
 
 END_WITHIN_S = 1.0

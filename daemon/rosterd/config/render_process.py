@@ -5,15 +5,15 @@ can interrupt. Templates therefore run in this process, which the kernel can end
 
 - Standard input is a socket to the parent. Requests come one after the other; each response has the output, or
   an error. A template alone is only compiled, and gets no response.
-- The kernel ends this process if rendering takes more than `CPU_S` seconds of CPU time, or with many services a
-  little more (time in which the process waits for a busy machine is not counted), and refuses memory beyond
-  `MAX_MEMORY`. The process can write no file.
+- The kernel ends this process if a request takes more CPU time than `max_cpu_s` (time in which the process waits for
+  a busy machine is not counted), and refuses memory beyond `MAX_MEMORY`. The process can write no file.
 - A request is pickled, because it comes from the parent. The response is not, because the parent must not trust
   bytes from a process that runs templates.
 - The process inherits no environment but the locale and the paths of Python's modules and of libraries. It ends with
-  its parent, however the parent ends: at the end of input, or within `CPU_S`.
+  its parent, however the parent ends: at the end of input, or within that time.
 - On request it forks, so that an edited template is tried apart from the applied one, without importing and compiling
-  everything again. The copy has the same limits, and nothing returns from it to this process.
+  everything again. The copy has the same limits, and nothing returns from it to this process. So this process compiles
+  the edit first, which runs none of it.
 - If the machine runs out of memory, the kernel ends this process before the daemon and HAProxy.
 """
 
@@ -31,7 +31,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TypeAlias
 
-from rosterd.config.render_child import CPU_S, EXIT_CODE, FORK, LENGTH, MISTAKE, TEXTS, max_cpu_s
+from rosterd.config.render_child import COMPILE, EXIT_CODE, FORK, LENGTH, MISTAKE, TEXTS, max_cpu_s
 from rosterd.config.server_loops import prepared, separated, whole
 from rosterd.config.template import Template
 from rosterd.config.template_types import Loops, Variables
@@ -46,6 +46,7 @@ _Caches: TypeAlias = defaultdict[str, dict[str, str]]
 def serve(parent: socket.socket) -> None:
     """Answer requests until the parent closes its end of the socket."""
     last = None
+    served: Template | None = None
     caches: _Caches = defaultdict(dict)
     kept = {}  # the last variables of each kind of request, so that `template_types.UNPACKED` still has their services
     for pickled, descriptors in _messages(parent):
@@ -57,9 +58,16 @@ def serve(parent: socket.socket) -> None:
         if isinstance(request, Template):
             _compile_ahead(request)
             continue
+        if request[0] == COMPILE:
+            if served is not None:
+                _compile_ahead(served)  # or a series of rejected edits would push it out of the cache
+            _compile_ahead(request[1])
+            parent.sendall(TEXTS + LENGTH.pack(0))
+            continue
         if last and len(request) == 1:  # the last request again, with other changed servers
             request = (*last[:-1], Loops(last[-1].nonempty, *request))
         last = request if request[-1] else None
+        served = request[0]
         kept[len(request[1]), request[-1] is None] = request[1]
         kind, texts = _response(caches, *request)
         signal.setitimer(signal.ITIMER_PROF, 0)
@@ -117,7 +125,7 @@ def _compile_ahead(template: Template) -> None:
 
     The timer is not that of requests: the parent would blame the template of its next one, which may be another.
     """
-    signal.setitimer(signal.ITIMER_VIRTUAL, CPU_S)
+    signal.setitimer(signal.ITIMER_VIRTUAL, max_cpu_s(template))
     with contextlib.suppress(Exception):
         prepared(template)
     signal.setitimer(signal.ITIMER_VIRTUAL, 0)
@@ -126,7 +134,7 @@ def _compile_ahead(template: Template) -> None:
 def _response(
     caches: _Caches, template: Template, variables: Sequence[Variables], max_text: int, loops: Loops | None
 ) -> tuple[bytes, list[bytes]]:
-    signal.setitimer(signal.ITIMER_PROF, max_cpu_s(variables))
+    signal.setitimer(signal.ITIMER_PROF, max_cpu_s(template, variables))
     try:
         if loops is None:
             texts = [

@@ -15,7 +15,7 @@ from functools import partial
 from operator import is_
 from typing import Protocol
 
-from rosterd.config.render_child import LENGTH, MISTAKE, TEXTS, RenderChild, RenderFork, max_cpu_s
+from rosterd.config.render_child import COMPILE, LENGTH, MISTAKE, TEXTS, RenderChild, RenderFork, max_cpu_s
 from rosterd.config.revision import ConfigRevision, trial_of
 from rosterd.config.rollout import EditRollout
 from rosterd.config.route_check import check_routes
@@ -124,11 +124,19 @@ class Renderer:
                 except _Ended as error:
                     code = self.close()
                     if code == -signal.SIGPROF:
-                        took = f"rendering takes more than {max_cpu_s(variables):.2g} s of processor time"
+                        took = f"rendering takes more than {max_cpu_s(template, variables):.2g} s of processor time"
                         raise TemplateError(f"{template.label}: {took}: is there a loop without end?") from None
                     if is_last:
                         raise RenderFailed(f"{template.label}: cannot be rendered: {error}{_end(code)}") from error
         raise AssertionError("the second attempt returns or raises")
+
+    async def compile(self, template: Template) -> None:
+        """Have the process compile a template, which its copies then have too. Errors are left to the rendering."""
+        async with self._one_at_a_time:
+            try:
+                await self._texts(template, pickled((COMPILE, template)), count=0, max_text=0)
+            except (_Ended, RenderFailed):
+                self.close()
 
     async def fork(self) -> Renderer:
         """Return a renderer with a copy of the process; with a new process if there is none to copy."""
@@ -188,10 +196,12 @@ async def combine_edit(
 ) -> ConfigRevision:
     """Combine the settings and the template of an edit.
 
-    An untried template gets a temporary process, so that it cannot disturb the one that serves.
+    An untried template runs in a temporary process, so that it cannot disturb the one that serves. It is compiled
+    once for both.
     """
     if template == rollout.last_good_or_candidate.template:
         return await renderer.revision(settings, template)
+    await renderer.compile(template)
     with contextlib.closing(await renderer.fork()) as apart:
         return await apart.revision(settings, template)
 

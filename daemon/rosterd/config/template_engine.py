@@ -3,6 +3,7 @@
 - The same input gives the same output, byte for byte: there is no time, random number or unordered value.
 - The sandbox refuses names that begin with an underscore, `range` beyond 100,000, and every other way from a value to
   Python itself. It cannot bound time and memory; the limits of the rendering process do.
+- Compiling evaluates no expression, so its cost depends on the file's size, and not on what the template computes.
 - The name of an included file is a literal, so that all files of a template are known before it is rendered: they are
   watched, compared and kept together with it. It is a path below the template's folder, or a shipped file.
 - Templates share their unchanged files, so an edit only compiles what it changes. Compiled code stays in the memory
@@ -24,6 +25,7 @@ from weakref import WeakValueDictionary
 from jinja2 import BaseLoader, Environment, StrictUndefined, TemplateNotFound, TemplateSyntaxError, Undefined, nodes
 from jinja2 import Template as CompiledTemplate
 from jinja2 import TemplateError as JinjaError
+from jinja2.compiler import CodeGenerator, Frame
 from jinja2.exceptions import SecurityError
 from jinja2.sandbox import SandboxedEnvironment
 
@@ -54,12 +56,37 @@ Rewrite: TypeAlias = Callable[[str, nodes.Template], None]
 """Changes the syntax tree of the file with that name. It depends on nothing else, because the code is reused."""
 
 
+class _NotEvaluating(CodeGenerator):
+    """Even without its optimizer, Jinja computes constant output and the argument of `autoescape` while it compiles."""
+
+    def _output_child_to_const(self, node: nodes.Expr, frame: Frame, finalize: CodeGenerator._FinalizeInfo) -> str:
+        if not isinstance(node, nodes.TemplateData):
+            raise nodes.Impossible
+        return super()._output_child_to_const(node, frame, finalize)
+
+    def visit_EvalContextModifier(self, node: nodes.EvalContextModifier, frame: Frame) -> None:  # noqa: N802  Jinja's
+        for option in node.options:
+            self.writeline(f"context.eval_ctx.{option.key} = ")
+            self.visit(option.value, frame)
+            if isinstance(option.value, nodes.Const):
+                setattr(frame.eval_ctx, option.key, option.value.value)
+            else:
+                frame.eval_ctx.volatile = True  # the generated code asks for the value
+
+
 class Sandbox(SandboxedEnvironment):
     """Jinja's sandbox, with faster access to the attributes of servers and settings."""
 
+    code_generator_class = _NotEvaluating
+
     def __init__(self) -> None:
-        # StrictUndefined makes a misspelt name an error with its line, not an empty string.
-        super().__init__(undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True, keep_trailing_newline=True)
+        super().__init__(
+            undefined=StrictUndefined,  # a misspelt name is an error with its line, not an empty string
+            trim_blocks=True,
+            lstrip_blocks=True,
+            keep_trailing_newline=True,
+            optimized=False,
+        )
         del self.globals["lipsum"]  # random, and unbounded
         del self.filters["random"]
 
@@ -82,9 +109,8 @@ class Sandbox(SandboxedEnvironment):
         return super().getitem(obj, argument)
 
     def _service_named(self, name: str, services: tuple[ServiceView, ...]) -> ServiceView | Undefined:
-        for service in services:
-            if service.name == name:
-                return service
+        if (service := _INDEX.of(services).get(name)) is not None:
+            return service
         names = ", ".join(service.name for service in services if service.source == "settings") or "none"
         return self.undefined(f"there is no service {name!r}; the settings have {names}")
 
@@ -97,6 +123,21 @@ def _are_services(value: object) -> bool:
     return type(value) is tuple and bool(value) and type(value[0]) is ServiceView
 
 
+class _ServiceIndex:
+    """The last tuple of services that a template has searched, by name: a file may have a search in each backend."""
+
+    def __init__(self) -> None:
+        self._services: tuple[ServiceView, ...] = ()
+        self._by_name: dict[str, ServiceView] = {}
+
+    def of(self, services: tuple[ServiceView, ...]) -> Mapping[str, ServiceView]:
+        if services is not self._services:
+            self._by_name = {service.name: service for service in services}
+            self._services = services
+        return self._by_name
+
+
+_INDEX = _ServiceIndex()
 _PARSER = Sandbox()
 
 
@@ -129,7 +170,7 @@ def generated(template: Template, variables: Variables, max_text: int, kind: typ
     except (JinjaError, TypeError, ValueError, ArithmeticError, LookupError, AttributeError, RuntimeError) as error:
         # An expression or macro in a template can raise these; the traceback has the line, with the template's path.
         place = place_of(template, error.__traceback__)
-        raise TemplateError(f"{place}: {_OBJECT.sub(_named, str(error))}{_tag_remedy(str(error))}") from error
+        raise TemplateError(f"{place}: {_plainly(str(error), _line_at(template, place))}") from error
 
 
 def place_of(template: Template, traceback: TracebackType | None) -> str:
@@ -163,12 +204,23 @@ def _bounded(pieces: Iterable[str], max_text: int) -> Iterator[str]:
         yield piece
 
 
-def _tag_remedy(message: str) -> str:
-    """Return the remedy for a missing key, which usually is one of `server.tags`; empty for any other error."""
+def _line_at(template: Template, place: str) -> str:
+    """Return the line that a result of `place_of` names; empty if it names none."""
+    label, _, number = place.rpartition(":")
+    source = next((part.source for part in template.parts if part.label == label), template.source)
+    return "".join(source.split("\n")[int(number) - 1 : int(number)]) if number.isdecimal() else ""
+
+
+def _plainly(message: str, line: str) -> str:
+    """Return Jinja's message about a line in the terms of templates. A missing key usually is one of `server.tags`."""
+    named = _OBJECT.sub(_named, message)
     if not (found := _MISSING_KEY.fullmatch(message)):
-        return ""
-    example = f'tags = {{ "{found[1]}" = "[a-z0-9-]+" }}'
-    return f"; if that is a tag of members, name it in services.tags with a pattern for its values, as in {example}"
+        return named
+    tag = found[1]
+    remedy = f'name it in services.tags with a pattern for its values, as in tags = {{ "{tag}" = "[a-z0-9-]+" }}'
+    if re.search(rf"""\btags(\.|\[["']){re.escape(tag)}\b""", line):
+        return f"the tag `{tag}` is not declared: {remedy}"
+    return f"{named}; if that is a tag of members, {remedy}"
 
 
 def _named(match: re.Match[str]) -> str:
@@ -186,7 +238,7 @@ class _Version:
     def code(self, environment: Environment, rewrites: list[Rewrite], label: str) -> CodeType:
         key = type(environment), *rewrites
         if key not in self._codes:
-            root = _copied(self.tree.root)  # Jinja's optimizer changes it too
+            root = _copied(self.tree.root)  # the rewrites change it
             for rewrite in rewrites:
                 rewrite(self._name, root)
             root.set_environment(environment)

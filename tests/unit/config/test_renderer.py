@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.config.render_child import RenderChild
+from rosterd.config.render_child import RenderChild, max_cpu_s
 from rosterd.config.renderer import Renderer, combine_edit
 from rosterd.config.rollout import EditRollout
-from rosterd.config.template import MAX_FRAME, Template
+from rosterd.config.template import MAX_FRAME, Part, Template
 from rosterd.config.template_types import Loops
 from rosterd.config.template_variables import variables
 from rosterd.errors import RenderFailed, TemplateError
@@ -193,6 +193,36 @@ async def test_endless_edit_runs_beside_the_applied_template_and_leaves_no_proce
         edit.cancel()
         await asyncio.wait([edit])
     await until(lambda: not Path(f"/proc/{copy}").exists())
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "{{ 9 ** (9 ** 9) }}",
+        "{% if 9 ** (9 ** 9) %}{% endif %}",
+        "{% set text = 'x' | center(9 ** (9 ** 9)) %}",
+        "{% autoescape 9 ** (9 ** 9) %}{% endautoescape %}",
+    ],
+)
+async def test_compiling_runs_nothing_of_a_template(source):
+    """The process that serves would compute until its time limit ends it."""
+    others = set(rendering_processes(os.getpid()))
+    with closing(Renderer()) as renderer:
+        await renderer.compile(Template("t.j2", source))
+        assert len(set(rendering_processes(os.getpid())) - others) == 1
+
+
+async def test_expressions_have_their_values_although_compiling_computes_none(renderer):
+    source = "{{ 2 ** 3 }} {% autoescape 1 < 2 %}{{ '<' }}<{% endautoescape %} "
+    source += "{% autoescape true %}{{ '>' }}{% endautoescape %}"
+    given = [variables("s", ProxySettings(), [], ())]
+    assert await renderer.texts(Template("t.j2", source), given) == ("8 &lt;< &gt;",)
+
+
+def test_time_limit_grows_with_the_files_of_the_user():
+    large = "#" * 100_000
+    assert max_cpu_s(Template("t.j2", "", (Part("rosterd:shipped", large, "shipped"),))) == 2
+    assert max_cpu_s(Template("t.j2", large, (Part("more.j2", large, "more.j2"),))) == 6
 
 
 async def test_edit_is_tried_although_the_process_was_killed(renderer):
