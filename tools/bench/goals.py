@@ -80,6 +80,13 @@ GOALS: Final = (
         is_minimum=True,
     ),
     _beside_peers("a join among 10,000 simulated members", Cell("scale_10000", "join_p50_s"), 0.21, "nginx", "envoy"),
+    Goal(
+        "a join with an own file of 1,000 backends",
+        Cell("services_own_file", "join_1000_p50_s"),
+        4,
+        "100 backends",
+        (Cell("services_own_file", "join_100_p50_s"),),
+    ),
     Goal("servers that are added twice in these joins", Cell("scale_10000", "join_added_twice"), 0),
     Goal("failed requests in an upgrade, with slow responses and WebSockets", Cell("containers", "upgrade_failed"), 0),
 )
@@ -87,6 +94,7 @@ GOALS: Final = (
 _BESIDE_RELEASES: Final = (
     ("a deploy of a tiny change", Cell("deploy", "p50_s"), 1.0),
     ("idle CPU use with 10,000 members", Cell("idle", "cpu_percent"), 1.1),
+    ("an edit of an own file with 1,000 backends", Cell("services_own_file", "edit_1000_p50_s"), 0.6),
 )
 
 
