@@ -23,6 +23,7 @@ backend web
 """
 LOOP = "{% for server in services.web.servers %}\n    {{ server.line }} check\n{% endfor %}\n"
 SETTINGS = '[[services]]\nname = "web"\nmatch = { role = "web" }\n'
+STATIC = '[[services]]\nname = "static"\nmatch = { role = "web" }\nport = 8080\n'
 TEMPLATE, OLD_FILE = "/etc/rosterd/haproxy.cfg.j2", "/etc/haproxy/haproxy.cfg"
 BREAKS_THE_NEW_ONE = "[Service]\nExecStartPre=+/usr/bin/test ! -e /etc/systemd/system/haproxy.service.d/rosterd.conf\n"
 
@@ -65,6 +66,12 @@ def test_old_haproxy_serves_until_a_swap_succeeds(cluster: Cluster) -> None:
         balancer.succeed(f"cat >{TEMPLATE}; echo nonsense >>{OLD_FILE}", HEAD + LOOP)
         assert "could not start again" in init(balancer, "--swap")["error"]
         balancer.succeed(f"cat >{OLD_FILE}", old_text)
+
+        balancer.succeed(f"cat >{TEMPLATE}", f"{HEAD}{LOOP}backend static\n{LOOP.replace('.web.', '.static.')}")
+        balancer.succeed("cat >/etc/rosterd/rosterd.toml", STATIC + SETTINGS)
+        assert "port.static=8080" in init(balancer, "--swap")["error"]
+        balancer.succeed("cat >/etc/rosterd/rosterd.toml", SETTINGS)
+        balancer.succeed(f"cat >{TEMPLATE}", HEAD + LOOP)
     assert master_of(balancer) == old
 
     breaking = "/etc/systemd/system/haproxy.service.d/breaks.conf"
