@@ -30,6 +30,8 @@ from rosterd.settings import ProxySettings
 from rosterd.system.network import read_addresses
 from rosterd_node.shared.setups import Setup, in_use
 
+_ROOT = Path("/")
+_DAEMON_OF_UNIT = "rosterd"
 _GROUP_OF_UNIT = "rosterd"
 _FUTURE_GID = -1
 """Stands for that group until `rosterd init` creates it, as it does for a wheel."""
@@ -65,7 +67,7 @@ def start_problems(
     needs.open_files = list(map(_with_spare_files, needs.open_files))
     found = [*path_and_right_problems(needs, context, version), *_owner_problems(needs, context)]
     found += _unreadable_files(text, proxy, context)
-    if not removes_sockets:
+    if not (removes_sockets or _awaits_init()):
         found += foreign_sockets(needs, context)
     return sorted(found)
 
@@ -182,6 +184,17 @@ def _is_unit_quiet(root: Path) -> bool:
     return False
 
 
+def _awaits_init() -> bool:
+    """Return whether this machine has the package, and `rosterd init` has yet to remove the old HAProxy's sockets."""
+    return (_ROOT / PACKAGED_DROP_IN).exists() and not (_ROOT / UNIT_DROP_IN).exists()
+
+
+def _is_daemon_of_unit(uid: int) -> bool:
+    """Return whether this is the daemon's user on a machine on which systemd starts HAProxy as another one."""
+    has_unit = any((_ROOT / name).exists() for name in (UNIT_DROP_IN, PACKAGED_DROP_IN))
+    return has_unit and uid == number_of("user", _DAEMON_OF_UNIT)
+
+
 def _with_spare_files(needed: NeededFiles) -> NeededFiles:
     _, words = needed.line
     return replace(needed, count=needed.count + _SPARE_FILES) if words.startswith("maxconn") else needed
@@ -194,7 +207,7 @@ def _expected_context(proxy: ProxySettings) -> ProcessContext:
     max_open_files = None
     if proxy.user or proxy.group or proxy.chroot:  # these keys are for a HAProxy that starts as root
         uid = gid = capabilities = None
-    elif uid == 0:
+    elif uid == 0 or _is_daemon_of_unit(os.geteuid()):
         uid = number_of("user", USER_OF_UNIT)
         gid = number_of("group", _GROUP_OF_UNIT) or _FUTURE_GID
     else:
