@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import re
+import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -64,9 +65,11 @@ class Balancer:
         file.write_text(template, encoding="utf-8")
         shipped = (TREE / "haproxy" / "rosterd.toml").read_text(encoding="utf-8").partition("[[services]]")[0]
         shipped = shipped.replace("127.0.0.1:9780", "127.0.0.1:1")  # `check` would ask any daemon of this machine
-        proxy, heading, services = self.settings.partition("[[services]]")
-        if proxy:
-            shipped = shipped.replace("[proxy]\n", proxy)
+        sections, heading, services = self.settings.partition("[[services]]")
+        if sections:  # a whole file, which replaces the shipped one
+            shipped = sections.replace(
+                "[proxy]\n", f'[admin]\nlisten = "127.0.0.1:1"\n[proxy]\ntemplate_file = "{file}"\n'
+            )
         shipped = shipped.replace("/etc/rosterd/haproxy.cfg.j2", str(file))
         settings.write_text(shipped + heading + services, encoding="utf-8")
         return str(settings)
@@ -117,6 +120,9 @@ def test_steps_of_the_page_lead_from_a_file_to_a_template(tmp_path: Path) -> Non
 
 def test_finished_files_render_what_the_page_shows(tmp_path: Path) -> None:
     settings, template, shown = texts_in(FINISHED)
+    shipped = tomllib.loads((TREE / "haproxy" / "rosterd.toml").read_text(encoding="utf-8"))
+    assert tomllib.loads(settings)["reload"] == shipped["reload"]
+    assert tomllib.loads(settings)["serf"]["missing_warning_s"] == shipped["serf"]["missing_warning_s"]
     balancer = Balancer(tmp_path, settings)
     output = balancer.check(template)
     assert VALID in output
