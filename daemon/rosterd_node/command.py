@@ -27,7 +27,7 @@ from rosterd_node.member.membership import (
 )
 from rosterd_node.shared.tags import BALANCER, PORT_COUNT, TagError, parse_tags
 from rosterd_node.shared.verdicts import NO_BALANCER, NO_SERVICE, not_back, printable
-from rosterd_node.state_handler import SERVICE
+from rosterd_node.state_handler import MARK, SERVICE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -94,12 +94,14 @@ def status(options: argparse.Namespace) -> int:
     agent = machine.local_agent()
     own = agent.own()
     verdicts = {} if own.is_balancer else agent.verdicts()
-    problems = [] if own.is_balancer else not_back(verdicts, (), math.inf)
+    problems = [] if own.is_balancer else not_back(verdicts, options.skip_balancer, math.inf)
     name_note = renaming.name_note(own, agent.settings)
     if options.json:
         balancers = {name: asdict(verdict) for name, verdict in verdicts.items()}
         fields = {"node": own.node, "name": own.name, "tags": own.tags, "balancers": balancers, "problems": problems}
-        say(json.dumps({**fields, "name_note": name_note}, indent=2))
+        unknown = [name for name, each in verdicts.items() if each.unknown and name not in options.skip_balancer]
+        notes = {"name_note": name_note, "taken_out": own_state.why_taken_out(own, verdicts), "unknown": unknown}
+        say(json.dumps({**fields, **notes}, indent=2))
     else:
         say(f"{own.node} is a member of the cluster, as {own.name} at {own.endpoint}")
         if name_note:
@@ -170,6 +172,12 @@ def _service_name(text: str) -> str:
     return text.strip()
 
 
+def _script_name(text: str) -> str:
+    if not SERVICE.fullmatch(text):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a name of letters, digits, '.', '_' and '-'")
+    return text
+
+
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="rosterd-node", description="Manages this machine as a node of a cluster.")
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
@@ -209,8 +217,11 @@ def _parser() -> argparse.ArgumentParser:
     showing.add_argument("--json", action="store_true", help="print JSON")
     draining = command("drain", own_state.drain, "stop new requests, for example before an update")
     readying = command("ready", own_state.ready, "return to service after a new health check; wait until it is back")
+    scope = draining.add_mutually_exclusive_group()
+    scope.add_argument("--by", type=_script_name, metavar="NAME", help=f"set the tag {MARK}, which ends with the drain")
+    for holder in (scope, readying):
+        holder.add_argument("--service", type=_service_name, metavar="NAME", help="only in this service")
     for one, until in ((draining, "until the node is idle"), (readying, "for each step; 0 does not wait")):
-        one.add_argument("--service", type=_service_name, metavar="NAME", help="only in this service")
         one.add_argument("--wait", type=_duration, nargs="?", const=math.inf, metavar="SECONDS", help=f"wait {until}")
     tagging = command("tag", tag, "set, delete and print tags")
     tagging.add_argument("tags", nargs="*", metavar="KEY=VALUE")
@@ -230,6 +241,7 @@ def _parser() -> argparse.ArgumentParser:
     for one, seconds in timeouts.items():
         longest = f"longest wait for the balancers [default: {seconds or own_state.WAIT_S:g}]"
         one.add_argument("--timeout", type=_duration, default=seconds, metavar="SECONDS", help=longest)
+    for one in (*timeouts, showing):
         skip = "go on without this balancer if it does not respond; repeatable"
         one.add_argument("--skip-balancer", action="append", default=[], type=str.strip, metavar="NAME", help=skip)
     printing = command("token", token, "print a token for `rosterd-node join` and `rosterd init --join`")

@@ -44,6 +44,9 @@ QUERY = "rosterd-state"
 CHANGES = {"ready": "-delete={tag}", "drain": "-set={tag}=drain", "maint": "-set={tag}=maint"}
 """The change of tags for each payload. A node without the tag is ready."""
 
+MARK = "drained_by"
+"""The tag with the name of the script that has drained the node. Whoever sets the state next takes it over."""
+
 _NO_CHANGE = "-delete=rosterd-no-such-tag"
 
 SERVICE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}", re.ASCII)
@@ -72,6 +75,8 @@ def main(arguments: Sequence[str], environ: Mapping[str, str]) -> str:
     if not all(map(SERVICE.fullmatch, services)):
         return "error: the payload names a service that cannot be one"
     changes = [change.format(tag=tag) for tag in [f"state.{service}" for service in services] or ["state"]]
+    if not services:
+        changes.append(f"-delete={MARK}")
     address = options.rpc_addr or environ.get("SERF_RPC_ADDRESS")
     key_file = options.rpc_auth_file or environ.get("SERF_RPC_AUTH_FILE")
     try:

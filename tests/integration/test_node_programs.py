@@ -227,10 +227,10 @@ def answer(payload: bytes, environ: dict[str, str], *options: str) -> tuple[int,
 @pytest.mark.parametrize(
     ("payload", "change"),
     [
-        (b"drain web1\n", "-set=state=drain"),
-        (b"drain\n", "-set=state=drain"),  # the form of the first release
-        (b"maint web1", "-set=state=maint"),
-        (b"ready web1\n", "-delete=state"),
+        (b"drain web1\n", "-set=state=drain -delete=drained_by"),
+        (b"drain\n", "-set=state=drain -delete=drained_by"),  # the form of the first release
+        (b"maint web1", "-set=state=maint -delete=drained_by"),
+        (b"ready web1\n", "-delete=state -delete=drained_by"),
         (b"drain web1/shop\n", "-set=state.shop=drain"),
         (b"ready web1/shop/blog\n", "-delete=state.shop -delete=state.blog"),
     ],

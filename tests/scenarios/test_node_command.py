@@ -70,6 +70,28 @@ def test_update_needs_no_token_loses_no_tag_and_fails_no_request(balancer: Balan
     assert not list(machine.path(KEYRING.parent).iterdir())
 
 
+def test_status_tells_a_scripts_drain_from_an_operators(balancer: Balancer, machine: NodeMachine) -> None:
+    def seen() -> tuple[bool, str | None]:
+        status = json.loads(machine.start("status", "--json").communicate()[0])
+        return bool(status["taken_out"]), status["tags"].get("drained_by")
+
+    machine.join(balancer)
+    assert seen() == (False, None)
+    for of_operator, after in ((("drain",), (True, None)), (("ready", "--wait=0"), (False, None))):
+        machine.run("drain", "--by", "script")
+        assert seen() == (True, "script")
+        machine.run(*of_operator)
+        assert seen() == after
+    for command in ("drain", "maint"):
+        assert balancer.daemon.command(command, "--local", "web1").returncode == 0
+        balancer.until(lambda: seen() == (True, None), "the manual state")
+        assert balancer.daemon.command("ready", "--local", "--wait", "30", "web1").returncode == 0
+    machine.run("drain", "--by", "script")
+    assert balancer.daemon.command("maint", "web1").returncode == 0
+    assert seen() == (True, None)
+    machine.run("leave", "--force")
+
+
 def test_join_stores_a_valid_declaration_and_refuses_another(balancer: Balancer, machine: NodeMachine) -> None:
     assert "tag hosts: 'a.test:80'" in machine.join(balancer, "--hosts=a.test:80", code=1)
     assert "tag sticky: 'yes'" in machine.join(balancer, "--hosts=a.test", "--tag=sticky=yes", code=1)

@@ -14,6 +14,7 @@ from rosterd_node.member.membership import RPC_KEY, STATE, Member, balancers_of,
 from rosterd_node.shared.declaration import with_protected_mark
 from rosterd_node.shared.tags import BALANCER, require_room
 from rosterd_node.shared.verdicts import LOST, QUERY, SILENT, Verdict, printable, verdict_in
+from rosterd_node.state_handler import MARK
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -64,6 +65,8 @@ class LocalAgent:
             TagError: they do not fit. Serf would save them before it refuses.
         """
         present = self.own().tags
+        if "state" in changes and MARK in present:
+            changes = {MARK: None, **changes}
         wanted = tags_after(present, changes)
         if wanted == present:
             return

@@ -22,11 +22,13 @@ from rosterd_node.member.machine import read_own
 from rosterd_node.member.membership import (
     LEAVING,
     File,
+    Member,
     leaving_tags,
 )
 from rosterd_node.shared.node_update import NodeUpdate
 from rosterd_node.shared.tags import TagError
 from rosterd_node.shared.verdicts import Verdict, Waiter, WaitError, has_no_service
+from rosterd_node.state_handler import MARK
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine, Mapping, Sequence
@@ -50,7 +52,8 @@ def drain(options: argparse.Namespace) -> None:
     _end_maintenance_of_leave()
     own = agent.own()
     # An operator has set `maint`, and `ready` must not end it.
-    changes = {} if own.state(key) == "maint" else {key: "drain"}
+    mark = {MARK: options.by} if options.by else {}
+    changes = {} if own.state(key) == "maint" else {key: "drain", **mark}
     if not (within_s := _wait_s(options, default=0.0)):
         agent.change_tags(changes)
         say("draining: requests may still arrive or be in progress; `rosterd-node drain --wait` waits for them")
@@ -118,6 +121,19 @@ def _end_maintenance_of_leave() -> None:
     own = agent.own()
     agent.change_tags({key: state for key, state in way_back.items() if own.state(key) == "maint"})
     LEAVING.unlink()
+
+
+def why_taken_out(own: Member, verdicts: Mapping[str, Verdict]) -> str:
+    """Return how someone has taken the node out of the traffic, by its tags or on a balancer; empty if nobody has."""
+    if own.state("state") != "ready":
+        return f"it has the tag state={own.state('state')}"
+    for name, verdict in verdicts.items():
+        if verdict.has_manual_state:
+            return f"it has a manual state on {name} ({verdict.not_back})"
+    of_services = [f"{key}={own.state(key)}" for key in own.tags if key.startswith("state.")]
+    if verdicts and of_services and has_no_service(verdicts):
+        return f"it has the tags {', '.join(of_services)}"
+    return ""
 
 
 def state_tag(service: str | None) -> str:

@@ -29,6 +29,8 @@ CLOSE = "rosterd-close"
 MAX_NUMBER = 1e9
 MAX_SLOW_START_S = 86_400.0
 
+_MANUAL_STATES = (" was set on HAProxy", ": in maintenance")
+
 INTERVAL_S = 0.3
 SETTLE_S = 10.0
 """How long to retry when only responses are missing."""
@@ -60,6 +62,11 @@ class Verdict:
     def accepts(self) -> bool:
         """True if the node is a working server of this balancer, drained or not."""
         return self.serves or (self.services > 0 and not self.unhealthy)
+
+    @property
+    def has_manual_state(self) -> bool:
+        """True if a command on this balancer has taken out a node whose tags do not. The wire has only the words."""
+        return any(reason.endswith(_MANUAL_STATES) for reason in self.not_back.split("; "))
 
     def __str__(self) -> str:
         if self.unknown:
