@@ -39,6 +39,12 @@ class AcmeError(RosterdError):
     exit_code = 15
 
 
+class EditRefused(RosterdError):
+    """`rosterd apply` has not installed an edit, or has taken it back."""
+
+    exit_code = 16
+
+
 class SettingsError(RosterdError):
     """One or more settings are wrong."""
 

@@ -31,6 +31,7 @@ WITHOUT_ROSTERCTL = (
         for name in ("balancer.py", "balancer_setup.py", "init_report.py", "swap.py", "shared_address.py", "rolling/")
     ),
     *(f"rosterd_node/member/{name}.py" for name in ("joining", "local_agent", "machine", "renaming")),
+    "rosterd/cli/apply/",
     "rosterd_node/command.py",
     "rosterd/config/review/binds.py",
     "rosterd/releases/script.py",
@@ -49,10 +50,11 @@ NO_COUNTERPART = {
 }
 OF_SYSTEMD = re.compile("journalctl|systemctl")
 ONLY_UNDER_SYSTEMD = {
+    "rosterd/cli/apply/checked_port.py",
     *(f"rosterd/cli/{name}.py" for name in ("balancer", "balancer_setup", "shared_address", "wheel_install")),
     *(f"rosterd_node/member/{name}.py" for name in ("joining", "local_agent", "machine", "renaming")),
 }
-"""`rosterd init`, keepalived's handover and `rosterd-node`. In a container, each refuses before such advice."""
+"""`rosterd init`, keepalived's commands and `rosterd-node`. In a container, each refuses before such advice."""
 
 
 def texts_in(source: str) -> list[str]:

@@ -695,6 +695,40 @@ def check(
         return file_check.check(settings, child, options)
 
 
+@app.listed(CONFIGURE, "Install an edit, and take it back if a service goes down.", click.Command)
+@click.argument("folder", type=_PATH)
+@_settings
+@click.option("--private", type=_PATH, metavar="FOLDER", help="Further files, for root and the daemon's group alone")
+@click.option("--allow-down", metavar="NAME", multiple=True, help="Let this service or backend go down; repeatable")
+@_seconds("--timeout", type=_Seconds(0.1), default=120.0, help="Time for the reload, and again for the health checks")
+@_flag("--dry-run", help="Only validate the edit")
+@_flag("--diff", help="Print the changed lines, except those of private files")
+@_json
+def apply(
+    *,
+    folder: Path,
+    settings: Path | None,
+    private: Path | None,
+    allow_down: tuple[str, ...],
+    timeout: float,
+    dry_run: bool,
+    diff: bool,
+    as_json: bool,
+) -> int:
+    """Copy the files of FOLDER into the folder of the settings, readable by every user. Needs root.
+
+    First, `rosterd check` runs on that folder as it would be afterwards. If HAProxy runs, the command then waits for
+    the reload and the health checks. If a backend that served before has no healthy server, it restores the previous
+    files. Services that need no server do not count. keepalived's check of `rosterd init --vip` follows a moved port.
+
+    Files that FOLDER lacks stay. `--json` prints `changed`, `changes`, `diff` and `error`, also after a failure.
+    """
+    from rosterd.cli.apply import command
+
+    file = (settings or SETTINGS_FILE).absolute()
+    return command.apply(command.Request(file, folder, private, allow_down, timeout, dry_run, diff, as_json))
+
+
 @app.listed(CONFIGURE, "Show what would change in HAProxy, and why.", click.Command)
 @_settings
 @_members

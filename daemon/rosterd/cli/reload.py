@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import click
 
 from rosterd.cli.queries import ask_status, signal_daemon
-from rosterd.errors import DaemonTooOld, DaemonUnreachable, ReloadFailed
+from rosterd.errors import DaemonTooOld, DaemonUnreachable, ReloadFailed, RosterdError
 from rosterd.escaping import escaped
 from rosterd.system.signals import RELOAD, RELOAD_IF_CHANGED
 from rosterd_node.shared import advice
@@ -28,29 +30,37 @@ def reload(settings_file: Path | None, within_s: float, *, if_changed: bool) -> 
         DaemonUnreachable: the daemon does not respond, may not be signalled, or has restarted meanwhile.
         DaemonTooOld: the signal would end it.
     """
-    before = ask_status(settings_file, limit="1")
+    status = request_reload(partial(ask_status, settings_file, limit="1"), within_s, if_changed=if_changed)
+    return _show_outcome(status)
+
+
+def request_reload(ask: Callable[[], schema.Status], within_s: float, *, if_changed: bool) -> schema.Status:
+    """Signal the daemon whose status `ask` returns, and return the status with the outcome.
+
+    Raises what `reload` does, and `RosterdError` if the reload still waits.
+    """
+    before = ask()
     if "requested_reloads" not in before:
         raise DaemonTooOld(f"the running daemon, version {before['version']}, cannot reload on request: restart it")
     signal_daemon(before["pid"], RELOAD_IF_CHANGED if if_changed else RELOAD)
     give_up_at = time.monotonic() + within_s
     while True:
-        status = ask_status(settings_file, limit="1")
+        status = ask()
         requests = status["requested_reloads"]
         if status["pid"] != before["pid"]:
             raise DaemonUnreachable("the daemon has restarted meanwhile: run this again")
         if requests["answered"] > before["requested_reloads"]["received"]:
-            return _show_outcome(status)
+            if requests["outcome"] == "failed":
+                raise ReloadFailed("\n".join(map(escaped, requests["error"].splitlines())))
+            return status
         if time.monotonic() >= give_up_at:
             cause = escaped(requests["obstacle"] or "the daemon is busy")
-            click.echo(f"rosterd: not reloaded within {within_s:g} s: {cause}; the reload stays pending", err=True)
-            return 1
+            raise RosterdError(f"not reloaded within {within_s:g} s: {cause}; the reload stays pending")
         time.sleep(POLL_EVERY_S)
 
 
 def _show_outcome(status: schema.Status) -> int:
     requests = status["requested_reloads"]
-    if requests["outcome"] == "failed":
-        raise ReloadFailed("\n".join(map(escaped, requests["error"].splitlines())))
     click.echo("HAProxy was reloaded" if requests["outcome"] == "reloaded" else "HAProxy has every file already")
     if error := status["blueprint"]["error"]:
         cause = escaped(error.replace("\n", "; "))

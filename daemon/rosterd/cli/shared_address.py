@@ -158,7 +158,7 @@ def configuration(
     own = set(addresses) - {shared.address.ip, *_shared_in(present)}
     values = {
         "INTERFACE": shared.interface,
-        "HAPROXY": _checked_endpoint(shared, listeners, own, present),
+        "HAPROXY": _checked_endpoint(listeners, own, present),
         "ROSTERD": _admin_endpoint(settings),
     }
     if f"\n$ADDRESS={shared.address}\n" not in text:  # else the operator may have chosen another id
@@ -179,14 +179,26 @@ def _interface_of(address: IPv4Interface | IPv6Interface) -> str | None:
     return None
 
 
-def _checked_endpoint(shared: SharedAddress, listeners: Listeners, own: Collection[Address], present: str) -> str:
+def moved_check(present: str, listeners: Listeners, addresses: Collection[Address]) -> str:
+    """Return where keepalived has to check HAProxy if these listeners lack the present place; else an empty text.
+
+    Raises:
+        SetupRefused: no listener is fit for it.
+    """
+    checked = checked_endpoint(present)
+    if checked is None or not listeners.lacks(checked):
+        return ""
+    return _checked_endpoint(listeners, set(addresses) - set(_shared_in(present)), present)
+
+
+def _checked_endpoint(listeners: Listeners, own: Collection[Address], present: str) -> str:
     """Return where keepalived checks this machine's HAProxy. The present choice stays as long as it works."""
     binds = listeners.known.all
     candidates = list(_reachable(sorted(binds, key=_check_rank), own))
     candidates += _reachable(listeners.assumed.all, own)
     if not candidates:
         raise SetupRefused(
-            f"keepalived has to check HAProxy at an address of this machine, other than {shared.address.ip}: add a "
+            "keepalived has to check HAProxy at an address of this machine, other than the shared one: add a "
             "section `frontend keepalived` with the line `bind 127.0.0.1:8405` to the template"
         )
     before = checked_endpoint(present)

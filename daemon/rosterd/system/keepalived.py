@@ -26,6 +26,11 @@ def checked_endpoint(text: str) -> Endpoint | None:
         return None
 
 
+def with_check(text: str, endpoints: str) -> str:
+    """Return the configuration with other addresses and ports in that line."""
+    return _CHECKED.sub(lambda found: f"$HAPROXY={endpoints}{found.string[found.end('port') : found.end()]}", text)
+
+
 def read_checked_endpoint() -> Endpoint | None:
     """Return the same for this machine; None if it shares no address."""
     try:

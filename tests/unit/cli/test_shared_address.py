@@ -7,10 +7,18 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.cli.shared_address import SharedAddress, configuration, shared_address, unreached, virtual_router
+from rosterd.cli.shared_address import (
+    SharedAddress,
+    configuration,
+    moved_check,
+    shared_address,
+    unreached,
+    virtual_router,
+)
 from rosterd.config.listeners import Binds, Listeners, binds_of_settings
 from rosterd.errors import SetupRefused
 from rosterd.settings import Settings
+from rosterd.system.keepalived import with_check
 
 PACKAGED = Path("haproxy/standalone/keepalived.conf").read_text(encoding="utf-8")
 SHARED = SharedAddress(ip_interface("10.0.0.200/24"), "eth1")
@@ -91,6 +99,16 @@ def test_file_without_a_listener_of_this_machine_alone_is_refused(address):
     present = shipped(SHARED, Settings(), PACKAGED, "").replace("    $ADDRESS\n", "    $ADDRESS\n10.0.0.201\n")
     with pytest.raises(SetupRefused, match=r"bind 127\.0\.0\.1:8405"):
         checked(f"listen www\nbind {address}", present)
+
+
+@pytest.mark.parametrize(("binds", "moved"), [(":80", ""), ("10.0.0.200:80,:8080", "127.0.0.1 8080")])
+def test_check_moves_only_if_an_edit_closes_its_port(binds, moved):
+    present = shipped(SHARED, Settings(), PACKAGED, "")
+    lines = "".join(f"bind {each}\n" for each in binds.split(","))
+    listeners = Listeners.of(f"listen www\n{lines}", Settings())
+    assert moved_check(present, listeners, [SHARED.address.ip]) == moved
+    assert moved_check("vrrp_instance own {\n}\n", listeners, ()) == ""
+    assert with_check(present, "::1 81") == present.replace("$HAPROXY=127.0.0.1 80", "$HAPROXY=::1 81")
 
 
 def test_present_check_stays_while_it_has_a_listener():

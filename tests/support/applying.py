@@ -1,0 +1,65 @@
+"""A balancer whose settings have a folder of their own, like /etc/rosterd, and an operator's copy of that folder."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from testbed.balancer import Balancer
+from tests.support.own_file import HEAD, backend
+
+TEMPLATE = "haproxy.cfg.j2"
+GOOD_CHECK, WRONG_CHECK = "http-check expect status 200", "http-check expect status 204"
+BACKEND = backend("nodes", "option httpchk GET /check", GOOD_CHECK, options="check inter 1s")
+
+
+@dataclass(frozen=True)
+class Edited:
+    """`etc` is the balancer's folder. `public` and `private` are the operator's."""
+
+    balancer: Balancer
+    etc: Path
+    public: Path
+    private: Path
+
+    def installed(self) -> dict[str, tuple[bytes, int]]:
+        """Return the content and the mode of each file."""
+        files = (each for each in self.etc.rglob("*") if each.is_file() and each.suffix != ".log")
+        return {str(each.relative_to(self.etc)): (each.read_bytes(), each.stat().st_mode) for each in files}
+
+    def replace(self, name: str, old: str, new: str) -> None:
+        text = (self.public / name).read_text()
+        assert old in text
+        (self.public / name).write_text(text.replace(old, new))
+
+    def add_rule(self, name: str) -> None:
+        """Refuse the clients in a list of the balancer's folder."""
+        rule = f"    http-request deny if {{ src -f {self.etc / name} }}\n"
+        self.replace(TEMPLATE, "    default_backend", f"{rule}    default_backend")
+
+
+@contextmanager
+def edited(directory: Path) -> Iterator[Edited]:
+    """Run such a balancer with two web nodes."""
+    if os.geteuid() != 0:
+        pytest.skip("`rosterd apply` needs root")
+    etc, public, private = (directory / name for name in ("etc", "public", "private"))
+    for folder in (etc, public, private):
+        folder.mkdir()
+    settings = {"proxy": {"template_file": str(etc / TEMPLATE)}, "reload": {"watch_files": True}}
+    with Balancer(directory, settings | {"services": [{"name": "nodes", "match": {"role": "backend"}}]}) as balancer:
+        balancer.daemon.directory = etc
+        balancer.write_settings()
+        (etc / TEMPLATE).write_text(
+            HEAD.replace("defaults\n", "defaults\n    option idle-close-on-response\n") + BACKEND
+        )
+        shutil.copytree(etc, public, dirs_exist_ok=True)
+        balancer.start()
+        balancer.wait_served(balancer.add_web(), balancer.add_web())
+        yield Edited(balancer, etc, public, private)
