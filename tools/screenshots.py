@@ -28,6 +28,8 @@ from rosterd.cli.top import LastAnswer, picture, refresh, text_of
 from rosterd_node.shared.setups import BY_ROSTERCTL
 from testbed.balancer import Balancer, WebNode
 from testbed.browser import Browser, Look, browser
+from testbed.island import Island
+from testbed.web_server import WebServer
 
 IMAGES = Path(__file__).parents[1] / "docs" / "images"
 DESK = Look(width=1200, height=900, still=True)
@@ -47,10 +49,10 @@ SITES = {
 
 
 @contextmanager
-def running(**settings: object) -> Iterator[Balancer]:
+def running(island: Island | None = None, **settings: object) -> Iterator[Balancer]:
     with (
         tempfile.TemporaryDirectory(prefix="shots-") as directory,
-        Balancer(Path(directory), settings) as balancer,
+        Balancer(Path(directory), settings, island=island) as balancer,
     ):
         balancer.start()
         yield balancer
@@ -153,9 +155,10 @@ def take_sites(chromium: Browser) -> None:
 
 
 def take_one(chromium: Browser) -> None:
-    """One service, of which most nodes then crash."""
-    with running() as balancer:
-        webs = [balancer.add_web(name=f"web{number}") for number in (1, 2, 3)]
+    """The README's service, of which most nodes then crash. Its private network needs root."""
+    with Island() as island, running(island, services=[{"name": "web", "match": {"role": "web"}}]) as balancer:
+        servers = {f"web{number}": WebServer.start(island.outside(), 3000) for number in (1, 2, 3)}
+        webs = [balancer.add_web_agent(server, name, {"role": "web"}) for name, server in servers.items()]
         with clients(balancer, [("balancer", "/wait/0.02", 20)] * 3):
             time.sleep(HISTORY_S / 2)
             take(chromium, balancer, "page-one", "3/3 up", replace(DESK, height=345))
