@@ -182,13 +182,8 @@ _timeout = _seconds(
     type=_Seconds(0.1),
     help=f"Time for the nodes to respond [default: {RESPONSE_S:g}]. If given, it also limits a --wait without SECONDS",
 )
-_wait = click.option(
-    "--wait",
-    type=_Seconds(0),
-    default=0.0,
-    metavar="[SECONDS]",
-    help=f"Wait for every balancer, for at most SECONDS, or --timeout, or {WAIT_S:g} s; 0 does not wait",
-)
+_wait = partial(click.option, "--wait", type=_Seconds(0), default=0.0, metavar="[SECONDS]")
+_WAIT_LIMIT = f"(default: --timeout, else {WAIT_S:g} s); 0 does not wait"
 _skip = click.option(
     "--skip-balancer",
     "skipped",
@@ -348,7 +343,7 @@ def _timeouts(timeout: float | None, wait: float) -> tuple[float, float]:
 @_nodes
 @_settings
 @_timeout
-@_wait
+@_wait(help=f"Wait until the nodes are idle {_WAIT_LIMIT}")
 @_skip
 @_reason
 @_close
@@ -450,7 +445,7 @@ def maint(
 @_whole_service
 @_settings
 @_timeout
-@_wait
+@_wait(help=f"Wait until the nodes are back {_WAIT_LIMIT}")
 @click.option(
     "--watch",
     "watch_s",
@@ -530,7 +525,7 @@ def watch(
     return nodes.watch(settings, names, timeout, skipped, output.print_json if as_json else None)
 
 
-@app.listed(DEPLOY, "Make one step of the script rosterd-deploy, which calls it.", click.Command)
+@app.listed(DEPLOY, "Internal command of rosterd-deploy.", click.Command)
 @click.argument("containers", metavar="[CONTAINER]...", nargs=-1)
 @_settings
 @click.option("--protocol", type=int, metavar="VERSION", help="For rosterctl: make all steps, with JSON lines as input")
@@ -947,8 +942,9 @@ def rotate(
 @_settings
 @_reason
 def forget(*, service: str, settings: Path | None, reason: str) -> int:
-    """Make every balancer give up the routes of SERVICE, which it would keep for a day after its last member.
+    """Free a removed service's host names, or remove a failed node.
 
+    Each balancer would keep the routes of SERVICE for a day after its last member.
     SERVICE is its name or one of its host names. Exit code 1 if it still has members that are alive or pass their
     checks, no balancer has it, or one does not respond. With the name of a failed node instead, the balancers remove
     its servers, stop looking for it, and end the manual state that they keep for it.
