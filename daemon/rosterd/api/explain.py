@@ -28,7 +28,7 @@ from rosterd.api.wrong_ports import wrong_ports
 from rosterd.errors import SettingsError
 from rosterd.hold_reasons import REASONS
 from rosterd.members.flap_damping import DampedMembers
-from rosterd.members.hosts import is_meant
+from rosterd.members.hosts import matches_name
 from rosterd.model import (
     Address,
     AdminState,
@@ -521,7 +521,7 @@ def _static_stages(report: Report, name: str) -> Iterator[Stage]:
 def _containers_meant(report: Report, name: str) -> list[Entry]:
     """Return the containers of Docker hosts that `@HOST`, or a name without its host, stands for."""
     entries = (entry for entry in report.table.entries.values() if entry.status is not Status.LEFT)
-    return [each for each in entries if name not in (each.name, each.node) and is_meant(name, each.name, each.node)]
+    return [each for each in entries if name not in (each.name, each.node) and matches_name(name, each.name, each.node)]
 
 
 def _containers_explanation(report: Report, name: str, entries: Sequence[Entry], what_if: str) -> schema.Explanation:
@@ -752,7 +752,7 @@ def _find_member(report: Report, name: str) -> Entry | None:
     if any(name in servers for servers in report.decided.lines.values()):
         name = member_of(name)
     entries = report.table.entries.values()
-    named = [entry for entry in entries if is_meant(name, entry.name, entry.node)]
+    named = [entry for entry in entries if matches_name(name, entry.name, entry.node)]
     return max(named, key=lambda entry: (entry.status is Status.ALIVE, entry.since), default=None)
 
 

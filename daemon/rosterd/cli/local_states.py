@@ -41,7 +41,7 @@ from rosterd.model import (
 from rosterd.proxy.socket import HAProxySocket, carry_out, observe
 from rosterd.reconcile.observer import MAX_FULL_POLL_S
 from rosterd.serf.forget_query import END_NOTES, UNKNOWN
-from rosterd.serf.node_names import choice_among, one_port_refusal
+from rosterd.serf.node_names import ambiguity_remedy, one_port_refusal
 from rosterd.serf.own_node import own_name
 from rosterd.serf.rpc import ask_balancers
 from rosterd.serf.server_use_query import payload_for
@@ -95,7 +95,7 @@ def find_target(path: str, status: schema.Status, members: schema.Members) -> Ta
             "template, use `disable server` or `enable server` on HAProxy's socket"
         )
     if len(found) > 1:
-        raise NodeUnknown(f"{name!r} is the name of {len(found)} nodes; {choice_among(name, sorted(found))}")
+        raise NodeUnknown(f"{name!r} is the name of {len(found)} nodes; {ambiguity_remedy(name, sorted(found))}")
     ((serf_name, node),) = found.items()
     return Target(serf_name, node, tuple(services))
 

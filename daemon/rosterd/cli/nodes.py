@@ -37,7 +37,7 @@ from rosterd.errors import (
     SerfError,
 )
 from rosterd.model import AdminState, member_of
-from rosterd.serf.node_names import Node, nodes_of, spelled_out
+from rosterd.serf.node_names import Node, expand_short_names, nodes_of
 from rosterd.serf.roll_lock import keep_drained
 from rosterd.serf.rpc import members
 from rosterd.serf.state_change import ChangeTimeouts, NotShown, Shown, change_state
@@ -130,7 +130,7 @@ def full_names(settings_file: Path | None, names: tuple[str, ...]) -> tuple[str,
     if agent.lists_file is None:
         return names
     records = asyncio.run(members(agent.address, agent.auth_key, agent.lists_file))
-    return tuple(spelled_out(nodes_of(records), names))
+    return tuple(expand_short_names(nodes_of(records), names))
 
 
 def set_state(

@@ -35,7 +35,7 @@ STRICT_FACTOR: Final = 10
 MAX_PENALTIES: Final = 10_000
 """Limit of names and endpoints together, apart from the newest: above it, the smallest penalties are forgotten."""
 
-_GONE: Final = frozenset({Status.LEAVING, Status.LEFT, Status.FAILED})
+_DEPARTED: Final = frozenset({Status.LEAVING, Status.LEFT, Status.FAILED})
 
 
 class Service(TaggedService, Protocol):
@@ -64,7 +64,7 @@ class DampingLimits(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Penalty:
-    """The points of a name or place after its last change, and the monotonic time of that change."""
+    """The points of a name or endpoint after its last change, and the monotonic time of that change."""
 
     points: float
     at: float
@@ -99,30 +99,40 @@ def updated_penalties(  # noqa: PLR0913  two tables, and what they mean
     services: Iterable[Service],
 ) -> Penalties:
     """Return the penalties after one change of the table; `served` are the names of the configured servers."""
-    services = tuple(services)
-    costs = [
-        (old, points)
-        for name in sorted(changed_names(before, after))
-        if (old := before.entries.get(name)) and (points := _points(old, after.entries.get(name), services))
-    ]
-    if not costs:
+    new_points = _new_points(before, after, served, tuple(services))
+    if not new_points:
         return penalties
-    half_life, added = limits.flap_half_life_s, dict[Key, float]()
-    for old, points in costs:
-        for key in keys_of(old):
-            if key == _name(old) or old.name in served:
-                added[key] = max(points, added.get(key, 0.0))
-    left = {key: penalties[key].points_at(now, half_life) for key in added if key in penalties}
-    following = with_changes(
-        penalties, {key: Penalty(points + left.get(key, 0.0), now) for key, points in added.items()}
-    )
-    return _pruned(following, half_life, now) if isinstance(following, dict) else following
+    half_life_s = limits.flap_half_life_s
+    raised: dict[Key, Penalty] = {}
+    for key, points in new_points.items():
+        remaining = penalties[key].points_at(now, half_life_s) if key in penalties else 0.0
+        raised[key] = Penalty(points + remaining, now)
+    updated = with_changes(penalties, raised)
+    # Pruning visits all penalties, so it waits until `with_changes` has had to copy them all anyway.
+    was_copied = isinstance(updated, dict)
+    return _pruned(updated, half_life_s, now) if was_copied else updated
 
 
-def _pruned(penalties: dict[Key, Penalty], half_life_s: float, now: float) -> Penalties:
-    """Drop negligible penalties. This visits all of them, so it runs only when `with_changes` has made a new dict."""
-    points = {key: each.points_at(now, half_life_s) for key, each in penalties.items()}
-    kept = [key for key, each in points.items() if each >= MIN_POINTS]
+def _new_points(before: Table, after: Table, served: Container[str], services: Iterable[Service]) -> dict[Key, float]:
+    """Return the points that a change of the table costs each name and endpoint."""
+    new_points: dict[Key, float] = {}
+    for name in sorted(changed_names(before, after)):
+        old = before.entries.get(name)
+        if old is None:
+            continue
+        points = _cost(old, after.entries.get(name), services)
+        if not points:
+            continue
+        keys = keys_of(old) if old.name in served else (_name_key(old),)
+        for key in keys:
+            new_points[key] = max(points, new_points.get(key, 0.0))
+    return new_points
+
+
+def _pruned(penalties: Penalties, half_life_s: float, now: float) -> Penalties:
+    """Drop the penalties below `MIN_POINTS`, and the smallest ones beyond `MAX_PENALTIES`."""
+    points = {key: penalty.points_at(now, half_life_s) for key, penalty in penalties.items()}
+    kept = [key for key, remaining in points.items() if remaining >= MIN_POINTS]
     if len(kept) > MAX_PENALTIES:
         kept = sorted(kept, key=points.__getitem__, reverse=True)[:MAX_PENALTIES]
     return {key: penalties[key] for key in kept}
@@ -134,6 +144,7 @@ def damping_ends(penalties: Penalties, limits: DampingLimits, now: float) -> Map
 
 
 def strict_damping_ends(penalties: Penalties, limits: DampingLimits, now: float) -> Mapping[Key, float]:
+    """Return until when each name and endpoint is damped even if no other member would serve."""
     return _ends(penalties, limits, STRICT_FACTOR * limits.flap_limit, Penalty.strictly_damped_until, now)
 
 
@@ -156,54 +167,60 @@ def points_of(penalties: Penalties, entry: Entry, half_life_s: float, now: float
     return max(found, default=0.0)
 
 
-def _points(old: Entry, new: Entry | None, services: Iterable[Service]) -> float:
+def _cost(old: Entry, new: Entry | None, services: Iterable[Service]) -> float:
+    """Return the points for one member's change."""
     if old.status is not Status.ALIVE or new is None:
         return 0.0
-    if new.status in _GONE:
+    if new.status in _DEPARTED:
         return 1.0
-    if new.status is not Status.ALIVE or new.subject == old.subject:  # an edit of the services parses all members again
+    if new.status is not Status.ALIVE:  # unseen, as after a restart of the local agent
         return 0.0
-    was, is_now = _endpoints(old, services), _endpoints(new, services)
-    if was - is_now:
+    if new.subject == old.subject:
+        # An edit of the services parses all members again. Matching 5,500 of them against 1,000 services takes 20 s.
+        return 0.0
+    served_before = _serving_at(old, services)
+    served_now = _serving_at(new, services)
+    if served_before - served_now:
         return 1.0
-    return CHANGE_POINTS if was == is_now and _traffic(old, services) != _traffic(new, services) else 0.0
+    has_new_share = served_before == served_now and _traffic_tags(old, services) != _traffic_tags(new, services)
+    return CHANGE_POINTS if has_new_share else 0.0
 
 
-def _endpoints(entry: Entry, services: Iterable[Service]) -> frozenset[tuple[str, Address, int]]:
-    """Return the services, addresses and ports at which an alive member takes traffic."""
+def _serving_at(entry: Entry, services: Iterable[Service]) -> set[tuple[str, Address, int]]:
+    """Return each service in which an alive member gets traffic, with its address and port there."""
     member = entry.subject
     if not isinstance(member, Member):
-        return frozenset()
-    matched = ((service, member.tags_for(service.name)) for service in services if service.matches(member.tags))
-    return frozenset(
-        (service.name, member.address, service.port if tags.port is None else tags.port)
-        for service, tags in matched
-        if tags.state is AdminState.READY and (service.weight if tags.weight is None else tags.weight)
-    )
+        return set()
+    found = set()
+    for service in services:
+        if not service.matches(member.tags):
+            continue
+        tags = member.tags_for(service.name)
+        port = service.port if tags.port is None else tags.port
+        weight = service.weight if tags.weight is None else tags.weight
+        if tags.state is AdminState.READY and weight:
+            found.add((service.name, member.address, port))
+    return found
 
 
-def _traffic(entry: Entry, services: Iterable[Service]) -> object:
-    """Return the tags that decide how much traffic a member gets."""
+def _traffic_tags(entry: Entry, services: Iterable[Service]) -> object:
+    """Return the tags that decide how much traffic a member gets, as a value to compare."""
     member = entry.subject
     if not isinstance(member, Member):
         return None
-    return (
-        member.weight,
-        member.state,
-        member.port_count,
-        [member.service_tags.get(service.name) for service in services],
-    )
+    by_service = [member.service_tags.get(service.name) for service in services]
+    return member.weight, member.state, member.port_count, by_service
 
 
-def _name(entry: Entry) -> Key:
+def _name_key(entry: Entry) -> Key:
     return "name", entry.name
 
 
 def keys_of(entry: Entry) -> Iterator[Key]:
     """Yield the keys under which this member's penalties are kept."""
-    yield _name(entry)
+    yield _name_key(entry)
     if isinstance(entry.subject, Member):
-        yield "place", entry.subject.address, entry.subject.port
+        yield "endpoint", entry.subject.address, entry.subject.port
 
 
 class DampedMembers:
@@ -214,46 +231,46 @@ class DampedMembers:
     """
 
     def __init__(self, table: Table = EMPTY) -> None:
-        self._newest = table
-        self._table = EMPTY
-        """The table by which `_names` was brought up to date last."""
-        self._names: dict[Key, set[str]] = {}
+        self._table = table
+        self._indexed_table = EMPTY
+        """The table that `_names_by_key` describes. It lags behind `_table` while nothing is damped."""
+        self._names_by_key: dict[Key, set[str]] = {}
 
     def follow(self, table: Table) -> None:
-        self._newest = table
-
-    def _update_names(self, table: Table) -> None:
-        for name in changed_names(self._table, table):
-            if (old := self._table.entries.get(name)) is not None:
-                for key in keys_of(old):
-                    self._forget(key, name)
-            if (new := table.entries.get(name)) is not None:
-                for key in keys_of(new):
-                    self._names.setdefault(key, set()).add(name)
         self._table = table
 
     def until(self, penalties: Penalties, limits: DampingLimits, now: float) -> Mapping[str, float]:
         """Return when the damping of each damped, alive member ends."""
-        return self._with(damping_ends(penalties, limits, now))
+        return self._by_member(damping_ends(penalties, limits, now))
 
     def strictly_until(self, penalties: Penalties, limits: DampingLimits, now: float) -> Mapping[str, float]:
-        return self._with(strict_damping_ends(penalties, limits, now))
+        """Return until when each alive member is damped even if no other member would serve."""
+        return self._by_member(strict_damping_ends(penalties, limits, now))
 
-    def _with(self, ends: Mapping[Key, float]) -> Mapping[str, float]:
+    def _by_member(self, ends: Mapping[Key, float]) -> Mapping[str, float]:
+        """Return for each alive member the later one of the ends for its name and for its endpoint."""
         if not ends:
             return {}
-        self._update_names(self._newest)
+        self._update_index()
         found: dict[str, float] = {}
         for key, until in ends.items():
-            for name in self._alive(self._names.get(key, ())):
-                found[name] = max(until, found.get(name, until))
+            for name in self._names_by_key.get(key, ()):
+                if self._table.entries[name].status is Status.ALIVE:
+                    found[name] = max(until, found.get(name, until))
         return found
 
-    def _alive(self, names: Iterable[str]) -> Iterable[str]:
-        return (name for name in names if self._table.entries[name].status is Status.ALIVE)
+    def _update_index(self) -> None:
+        for name in changed_names(self._indexed_table, self._table):
+            if (old := self._indexed_table.entries.get(name)) is not None:
+                for key in keys_of(old):
+                    self._remove_from_index(key, name)
+            if (new := self._table.entries.get(name)) is not None:
+                for key in keys_of(new):
+                    self._names_by_key.setdefault(key, set()).add(name)
+        self._indexed_table = self._table
 
-    def _forget(self, key: Key, name: str) -> None:
-        names = self._names[key]
+    def _remove_from_index(self, key: Key, name: str) -> None:
+        names = self._names_by_key[key]
         names.remove(name)
         if not names:
-            del self._names[key]
+            del self._names_by_key[key]

@@ -1,4 +1,4 @@
-"""Makes ordinary members of the containers that Docker hosts list. The daemon and all commands share this.
+"""Turns the containers that Docker hosts list into ordinary members. The daemon and all commands share this.
 
 Gossip says which hosts exist, and each host's list says which containers it runs.
 
@@ -6,11 +6,13 @@ Gossip says which hosts exist, and each host's list says which containers it run
   every balancer, and no other container gets its endpoint.
 - It has no gossip endpoint: its gossip port is 0, which Serf gives to no member.
 - It has left once a newer list lacks it. While its host is not alive it has failed, and its health check decides.
-- One that has left has the tag `REMOVED` while its host is alive, and means no container of its role to run.
-  It has the tag `DELETED` too if no such container exists any more, as one does during a restart.
-- One with the tag `RETIRED` counts as deleted, also while it runs. The policy keeps no server for it.
+- A container that has left gets the tag `REMOVED` if its host is alive, and intends to run no container of that role.
+  It also gets `DELETED` if the host has no stopped container of that role either. During a restart there is one.
+- A container with the tag `RETIRED` counts as deleted, even while it runs. The policy keeps no server for it.
+  A deploy retires the containers that it could not remove, such as those of a host that was down.
 - A lost list is not an empty list: the last one counts until another arrives.
-- Of hosts with one name, the one that was admitted last serves. The containers of the others count as retired.
+- Of hosts with one name, such as a host and a copy of its disk, the one that was admitted last serves. The others are
+  superseded, and their containers count as retired.
 """
 
 from __future__ import annotations
@@ -31,7 +33,7 @@ from rosterd_node.shared.tags import CONTAINER, REGISTRAR
 
 MAX_HOSTS: Final = 256
 MAX_DEPARTED: Final = 50
-"""A list remembers so many departed containers, besides those of its last change."""
+"""How many departed containers a list remembers, besides those of its last change."""
 
 REMOVED: Final = "registrar.removed"
 DELETED: Final = "registrar.deleted"
@@ -63,7 +65,7 @@ class Host:
 
     @property
     def key(self) -> str:
-        """What a host keeps when its agent restarts."""
+        """Identifies the host across restarts of its agent."""
         return f"{self.name} {self.address}"
 
 
@@ -74,9 +76,9 @@ class HostList:
     running: Listing = field(default_factory=dict)
     departed: Listing = field(default_factory=dict)
     roles: frozenset[str] | None = None
-    """Those that are meant to run on the host; None if it has not said so since this daemon started."""
+    """The roles that the host intends to run; None if it has not said so since this daemon started."""
     is_alone: bool = False
-    """It knows of no other host or balancer to join."""
+    """The host knows of no other host or balancer to join."""
     problems: tuple[Problem, ...] = ()
     stopped: frozenset[str] | None = None
     """The other roles that still have containers there; None if that is not known."""
@@ -84,44 +86,64 @@ class HostList:
     """A later admission of the host's name. It is kept here, since Serf forgets the other host once that is down."""
 
     def after(self, running: Listing, roles: frozenset[str] | None = None, *, is_alone: bool = False) -> HostList:
-        just_now = {name: tags for name, tags in self.running.items() if name not in running}
-        earlier = (each for each in self.departed.items() if each[0] not in running)
-        return HostList(running, just_now | dict(islice(earlier, MAX_DEPARTED)), roles, is_alone)
+        """Return the list after the host has reported these containers. Those that it no longer names have departed."""
+        just_departed = {run: tags for run, tags in self.running.items() if run not in running}
+        departed_earlier = ((run, tags) for run, tags in self.departed.items() if run not in running)
+        departed = just_departed | dict(islice(departed_earlier, MAX_DEPARTED))
+        return HostList(running, departed, roles, is_alone)
 
-    def retiring(self, short_ids: Container[str]) -> HostList:
-        """Return the list in which each run of these containers is marked."""
-        return replace(self, running=_retiring(self.running, short_ids), departed=_retiring(self.departed, short_ids))
+    def with_retired(self, short_ids: Container[str]) -> HostList:
+        """Return the list in which each run of the containers with these ids is tagged as retired."""
+        running = _with_retired(self.running, short_ids)
+        departed = _with_retired(self.departed, short_ids)
+        return replace(self, running=running, departed=departed)
 
 
-def _retiring(containers: Listing, short_ids: Container[str]) -> Listing:
+def _with_retired(containers: Listing, short_ids: Container[str]) -> Listing:
     marks = dict.fromkeys((RETIRED, REMOVED, DELETED), "true")
     retired = {run: {**tags, **marks} for run, tags in containers.items() if tags.get(CONTAINER, "") in short_ids}
     return {**containers, **retired}
 
 
 def hosts_in(records: Iterable[MemberRecord]) -> tuple[Host, ...]:
-    """Return the hosts among Serf's members, each once: by its alive member if it has one."""
+    """Return the hosts among Serf's members, ordered by key.
+
+    Each restart of a host's agent leaves a dead member behind. The host is returned once, by its alive member if any.
+    """
     found: dict[str, Host] = {}
     for record in records:
-        host = _host(record) if _LIST_PORT in record.tags and record.port else None
-        if host is not None and (host.key not in found or _recency(host) >= _recency(found[host.key])):
+        is_host_agent = _LIST_PORT in record.tags and record.port != 0
+        host = _parse_host(record) if is_host_agent else None
+        if host is None:
+            continue
+        known = found.get(host.key)
+        if known is None or _recency(host) >= _recency(known):
             found[host.key] = host
-    first = sorted(found.values(), key=lambda host: (not host.is_alive, host.key))[:MAX_HOSTS]
-    return tuple(sorted(first, key=lambda host: host.key))
+    alive_first = sorted(found.values(), key=lambda host: (not host.is_alive, host.key))
+    return tuple(sorted(alive_first[:MAX_HOSTS], key=lambda host: host.key))
 
 
 def _recency(host: Host) -> tuple[bool, int]:
     return host.is_alive, host.admission_number
 
 
-def _host(record: MemberRecord) -> Host | None:
+def _parse_host(record: MemberRecord) -> Host | None:
+    """Return the host whose agent this member is; None if the member or its tags are not valid."""
     member = parse_member(record)
     if not isinstance(member, Member):
         return None
-    name, port = member.tags.get(listing.HOST, ""), port_of(member.tags.get(listing.LIST_PORT, ""))
-    if not NAME.fullmatch(name) or port is None:
+    name = member.tags.get(listing.HOST, "")
+    list_port = port_of(member.tags.get(listing.LIST_PORT, ""))
+    if not NAME.fullmatch(name) or list_port is None:
         return None
-    return Host(name, member.address, port, member.name, record.status == b"alive", twins.number_in(member.tags))
+    return Host(
+        name,
+        member.address,
+        list_port,
+        agent=member.name,
+        is_alive=record.status == b"alive",
+        admission_number=twins.number_in(member.tags),
+    )
 
 
 def superseded_hosts(hosts: Sequence[Host], lists: Mapping[str, HostList]) -> dict[str, Admission]:
@@ -145,43 +167,51 @@ def superseded_hosts(hosts: Sequence[Host], lists: Mapping[str, HostList]) -> di
 
 def with_superseded_marked(hosts: Sequence[Host], lists: Mapping[str, HostList]) -> dict[str, HostList]:
     """Return the lists in which `superseded_by` is up to date for these hosts."""
-    superseded, marked = superseded_hosts(hosts, lists), dict(lists)
+    superseded = superseded_hosts(hosts, lists)
+    marked = dict(lists)
     for host in hosts:
         if host.key in superseded or host.key in lists:
-            marked[host.key] = replace(lists.get(host.key, HostList()), superseded_by=superseded.get(host.key))
+            host_list = lists.get(host.key, HostList())
+            marked[host.key] = replace(host_list, superseded_by=superseded.get(host.key))
     return marked
 
 
 def records_of(host: Host, containers: HostList) -> tuple[MemberRecord, ...]:
     """Return the members that a host's list stands for."""
-    departed = _records(host, _departed(host, containers), b"left")
-    return (*departed, *_records(host, containers.running, b"alive" if host.is_alive else b"failed"))
+    departed = _records(host, _departed_with_removals_tagged(host, containers), b"left")
+    running = _records(host, containers.running, b"alive" if host.is_alive else b"failed")
+    return (*departed, *running)
 
 
 def _retired_records(host: Host, containers: HostList) -> Iterator[MemberRecord]:
     """Return a superseded host's members. Were they only left out, their servers would be kept while they respond."""
     runs = {**containers.departed, **containers.running}
-    return _records(host, {run: {**tags, RETIRED: "true"} for run, tags in runs.items()}, b"left")
+    retired = {run: {**tags, RETIRED: "true"} for run, tags in runs.items()}
+    return _records(host, retired, b"left")
 
 
-def _departed(host: Host, containers: HostList) -> Listing:
+def _departed_with_removals_tagged(host: Host, containers: HostList) -> Listing:
+    """Return the departed containers, with the tags `REMOVED` and `DELETED` where the host has said so."""
     if not host.is_alive or containers.roles is None:
         return containers.departed
-    marked = {run: dict(tags) for run, tags in containers.departed.items()}
-    for tags in marked.values():
-        if tags.get("role") not in containers.roles:
-            tags[REMOVED] = "true"
-            if containers.stopped is not None and tags.get("role") not in containers.stopped:
-                tags[DELETED] = "true"
-    return marked
+    tagged = {run: dict(tags) for run, tags in containers.departed.items()}
+    for tags in tagged.values():
+        role = tags.get("role")
+        if role in containers.roles:
+            continue
+        tags[REMOVED] = "true"
+        if containers.stopped is not None and role not in containers.stopped:
+            tags[DELETED] = "true"
+    return tagged
 
 
 def _records(host: Host, containers: Listing, status: bytes) -> Iterator[MemberRecord]:
     for run, tags in containers.items():
-        placed = {**tags, "node": f"{tags.get('node', run)}@{host.name}", listing.HOST: host.name}
-        raw = {key.encode(): value.encode() for key, value in placed.items()}
         name = listing.member_name(run, host.name).encode()
-        yield MemberRecord(name, host.address.packed, 0, raw, b"left" if RETIRED in tags else status)
+        node = f"{tags.get('node', run)}@{host.name}"
+        member_tags = {**tags, "node": node, listing.HOST: host.name}
+        raw_tags = {key.encode(): value.encode() for key, value in member_tags.items()}
+        yield MemberRecord(name, host.address.packed, 0, raw_tags, b"left" if RETIRED in tags else status)
 
 
 def with_containers(records: Sequence[MemberRecord], lists: Mapping[str, HostList]) -> tuple[MemberRecord, ...]:
@@ -206,7 +236,7 @@ def with_containers(records: Sequence[MemberRecord], lists: Mapping[str, HostLis
 
 
 def expects_no_server(hosts: Sequence[Host], lists: Mapping[str, HostList]) -> bool:
-    """Return whether there is one host, which joins no other and means no container to run, as in a new cluster."""
+    """Return whether there is one host, which joins no other and intends to run no container, as in a new cluster."""
     if len(hosts) != 1:
         return False
     only = lists.get(hosts[0].key, HostList())
@@ -214,12 +244,15 @@ def expects_no_server(hosts: Sequence[Host], lists: Mapping[str, HostList]) -> b
 
 
 def problems_of(hosts: Sequence[Host], lists: Mapping[str, HostList]) -> Iterator[HostProblem]:
-    """Yield what the alive hosts report. Any other host could never take a report back."""
+    """Yield the problems of the alive hosts. A host that is down could never withdraw what it has reported."""
     superseded = superseded_hosts(hosts, lists)
     for host in hosts:
-        if host.is_alive and host.key in superseded:
-            yield HostProblem(host.name, twins.superseded_problem(str(host.address), superseded[host.key].address))
-        elif host.is_alive and host.key in lists:
+        if not host.is_alive:
+            continue
+        if host.key in superseded:
+            successor = superseded[host.key]
+            yield HostProblem(host.name, twins.superseded_problem(str(host.address), successor.address))
+        elif host.key in lists:
             for problem in lists[host.key].problems:
                 yield HostProblem(host.name, problem.text, problem.container, problem.crashes)
             for run, tags in lists[host.key].running.items():
@@ -228,20 +261,26 @@ def problems_of(hosts: Sequence[Host], lists: Mapping[str, HostList]) -> Iterato
 
 
 def address_problems(records: Iterable[MemberRecord], hosts: Sequence[Host]) -> Iterator[HostProblem]:
-    """Yield a problem for each machine that has a host's files and not its address: that host, or a copy of it."""
+    """Yield a problem for each machine that has booted from a host's disk, and lacks that host's address.
+
+    The machine is a copy if a host of that name is alive. Otherwise it is the host itself, which has moved.
+    """
     for record in records:
         if _AWAITS not in record.tags or record.status != b"alive":
             continue
         member = parse_member(record)
-        if not isinstance(member, Member) or not (awaited := twins.parse_awaited(member.tags[twins.AWAITS])):
+        if not isinstance(member, Member):
             continue
-        name, own_address = awaited
+        awaited = twins.parse_awaited(member.tags[twins.AWAITS])
+        if not awaited:
+            continue
+        name, awaited_address = awaited
         namesakes = [host for host in hosts if host.is_alive and host.name == name]
         if namesakes:
             original = max(host.admission for host in namesakes)
             yield HostProblem(name, twins.copy_problem(str(member.address), original.address))
         else:
-            yield HostProblem(name, twins.moved_problem(own_address, str(member.address)))
+            yield HostProblem(name, twins.moved_problem(awaited_address, str(member.address)))
 
 
 def place_of(member: Member) -> str:
@@ -252,18 +291,25 @@ def place_of(member: Member) -> str:
 
 
 def project_of(place: str) -> str:
-    return place.partition("/")[2].partition("/")[0]
+    """Return the PROJECT in a result of `place_of`; empty if it has none."""
+    _host, _, project_and_service = place.partition("/")
+    return project_and_service.partition("/")[0]
 
 
-def is_meant(wanted: str, name: str, node: str) -> bool:
-    """Return whether a person's word means a member: its name, its node, CONTAINER alone, or @HOST."""
-    container, at, host = node.partition("@")
-    return wanted in (name, node) or (bool(at) and wanted in (container, f"@{host}"))
+def matches_name(wanted: str, name: str, node: str) -> bool:
+    """Return whether what an operator typed selects a member: its Serf name, its node, CONTAINER alone, or @HOST."""
+    if wanted in (name, node):
+        return True
+    container, at_sign, host = node.partition("@")
+    return bool(at_sign) and wanted in (container, f"@{host}")
 
 
 def host_of(record: MemberRecord, hosts: Iterable[Host]) -> Host | None:
     """Return the host that lists a member; None for a member of Serf."""
     if not record.is_listed:
         return None
-    place = record.tags[_HOST], record.address
-    return next((host for host in hosts if (host.name.encode(), host.address.packed) == place), None)
+    host_name = record.tags[_HOST]
+    for host in hosts:
+        if host.name.encode() == host_name and host.address.packed == record.address:
+            return host
+    return None

@@ -54,11 +54,13 @@ _DEPARTURE = {
 
 @dataclass(frozen=True)
 class Table:
-    """All known members by printable name, validated with `rules`. The agent's last list lacked the `unlisted`."""
+    """All known members by printable name."""
 
     entries: Mapping[str, Entry]
     rules: TagRules = field(default=NO_RULES, compare=False, repr=False)
+    """What the members were validated with. After an edit of the services, some have to be validated again."""
     unlisted: frozenset[str] = field(default=frozenset(), compare=False)
+    """The members that the agent's last list lacked. They are kept only while their servers are configured."""
 
     def count(self, status: Status) -> int:
         return sum(1 for entry in self.entries.values() if entry.status is status)
@@ -83,17 +85,26 @@ class Table:
 
     def with_entries(self, changed: Mapping[str, Entry], rules: TagRules | None = None) -> Table:
         """Return the table with these entries, at a cost that does not grow with the others."""
-        places: dict[Address, tuple[str, ...]] = {}
-        for name, entry in changed.items():
-            before, after = alive_address(self.entries.get(name)), alive_address(entry)
-            if before is not None:
-                places[before] = tuple(each for each in places.get(before, self.alive_at[before]) if each != name)
-            if after is not None:
-                places[after] = (*places.get(after, self.alive_at.get(after, ())), name)
         table = replace(self, entries=with_changes(self.entries, changed), rules=rules or self.rules)
-        kept = {address: names for address, names in places.items() if names}
-        vars(table)["alive_at"] = with_changes(self.alive_at, kept, places.keys() - kept.keys())
+        # Fill the cached property, which would otherwise visit all members after each change.
+        vars(table)["alive_at"] = self._alive_at_with(changed)
         return table
+
+    def _alive_at_with(self, changed: Mapping[str, Entry]) -> Mapping[Address, tuple[str, ...]]:
+        """Return what `alive_at` is once these entries have changed."""
+        names_at: dict[Address, tuple[str, ...]] = {}
+        for name, entry in changed.items():
+            old_address = alive_address(self.entries.get(name))
+            if old_address is not None:
+                names = names_at.get(old_address, self.alive_at[old_address])
+                names_at[old_address] = tuple(each for each in names if each != name)
+            new_address = alive_address(entry)
+            if new_address is not None:
+                names = names_at.get(new_address, self.alive_at.get(new_address, ()))
+                names_at[new_address] = (*names, name)
+        occupied = {address: names for address, names in names_at.items() if names}
+        vacated = names_at.keys() - occupied.keys()
+        return with_changes(self.alive_at, occupied, vacated)
 
 
 def alive_address(entry: Entry | None) -> Address | None:
@@ -107,9 +118,9 @@ EMPTY = Table({})
 
 
 def changed_names(old: Table, new: Table) -> frozenset[str]:
-    """Return the names of the members that differ between two tables, those that only one of them has included.
+    """Return the names of the members that were added, removed or changed between two tables.
 
-    `advance` keeps the entry of a member that has not changed.
+    Entries are compared by identity: `advance` keeps the entry of a member that has not changed.
     """
     return changed_keys(old.entries, new.entries)
 
@@ -134,29 +145,31 @@ def advance(
     Members are parsed again if the `TagRules` of the `services` have changed for them.
     """
     rules = TagRules.of(services)
-    is_same_validation = table.rules == rules
+    has_same_rules = table.rules == rules
     entries: dict[str, Entry] = {}
     changes: list[Change] = []
     for record in records:
         name = shown_name(record.name)
         old = table.entries.get(name)
-        is_alike = is_same_validation or rules.validate_alike(table.rules, record)
-        following = _next_entry(name, old, record, now, rules, is_same_validation=is_alike)
-        if following is not None:
-            entries[name] = following
-            changes.extend(_changes(old, following) if following is not old else ())
+        is_same_validation = has_same_rules or rules.validate_alike(table.rules, record)
+        entry = _next_entry(name, old, record, now, rules, is_same_validation=is_same_validation)
+        if entry is None:
+            continue
+        entries[name] = entry
+        if entry is not old:
+            changes.extend(_changes(old, entry))
     unlisted = set()
-    for name in table.entries.keys() - entries.keys():
+    vanished = table.entries.keys() - entries.keys()
+    for name in vanished:
         old = table.entries[name]
         if name in served:
             unlisted.add(name)
-        if name in served and old.status in _LEFT_ITSELF:
-            entries[name] = old  # policy keeps its server while no other answers; after that the table forgets it
-            continue
-        if name in served:
+            if old.status in _LEFT_ITSELF:
+                entries[name] = old  # the policy keeps its server while no other one answers
+                continue
             entries[name] = _unseen(old, now)
         if old.status is not Status.UNSEEN:
-            changes.append(_departure(old))
+            changes.append(_disappearance(old))
     changes.sort(key=lambda change: change.name)
     return Table(entries, rules, frozenset(unlisted)), tuple(changes)
 
@@ -166,26 +179,29 @@ def advance_some(
 ) -> tuple[Table, tuple[Change, ...]] | None:
     """Return what `advance` would, given only the records that may have changed; None if it needs all of them.
 
-    No member has vanished from the agent's list. The records include those that other `rules` parse differently.
+    The caller ensures that no member has vanished from the agent's list, and that `records` include those which new
+    `rules` parse differently.
     """
     rules = rules or table.rules
-    is_same_validation = table.rules == rules
+    has_same_rules = table.rules == rules
     if any(name not in served for name in table.unlisted):
-        return None  # the table forgets them
-    entries: dict[str, Entry] = {}
+        return None  # an unlisted member has lost its server, and only `advance` removes entries
+    changed: dict[str, Entry] = {}
     changes: list[Change] = []
     for record in records:
         name = shown_name(record.name)
         old = table.entries.get(name)
-        is_alike = is_same_validation or rules.validate_alike(table.rules, record)
-        entry = _next_entry(name, old, record, now, rules, is_same_validation=is_alike)
+        is_same_validation = has_same_rules or rules.validate_alike(table.rules, record)
+        entry = _next_entry(name, old, record, now, rules, is_same_validation=is_same_validation)
         if entry is None or name in table.unlisted:
-            return None
+            return None  # only `advance` removes entries, and updates `unlisted`
         if entry is not old:
-            entries[name] = entry
+            changed[name] = entry
             changes.extend(_changes(old, entry))
     changes.sort(key=lambda change: change.name)
-    return (table.with_entries(entries, rules) if entries or not is_same_validation else table), tuple(changes)
+    if changed or not has_same_rules:
+        table = table.with_entries(changed, rules)
+    return table, tuple(changes)
 
 
 def _next_entry(
@@ -204,9 +220,11 @@ def _next_entry(
     status = parse_status(record.status)
     if status is None:
         return None
-    since = old.since if old is not None and _clock_continues(old.status, status) else now
-    known = old.subject if old is not None and is_same_validation and _parse_alike(old.record, record) else None
-    return _with_unfit_since(Entry(name, status, since, record, known or parse_member(record, rules)), old, now)
+    since = old.since if old is not None and _keeps_since(old.status, status) else now
+    # When thousands of members fail at once, parsing them again would take a fourth of the decision's time.
+    parsed = old.subject if old is not None and is_same_validation and _parse_alike(old.record, record) else None
+    entry = Entry(name, status, since, record, parsed or parse_member(record, rules))
+    return _with_unfit_since(entry, old, now)
 
 
 def _parse_alike(old: MemberRecord | None, new: MemberRecord) -> bool:
@@ -215,6 +233,7 @@ def _parse_alike(old: MemberRecord | None, new: MemberRecord) -> bool:
 
 
 def _with_unfit_since(new: Entry, old: Entry | None, now: float) -> Entry:
+    """Return the entry with the time at which its quarantine began, if it is quarantined."""
     if isinstance(new.subject, Member):
         return new
     began = old.unfit_since if old is not None else None
@@ -222,18 +241,20 @@ def _with_unfit_since(new: Entry, old: Entry | None, now: float) -> Entry:
 
 
 def _changes(old: Entry | None, new: Entry) -> list[Change]:
+    """Return what to report of a listed member: a new status, a quarantine, or new tags or a new address."""
     found: list[Change] = []
     transition = _transition(old, new)
     if transition is not None:
-        found.append(_change(transition, new, _endpoint(new.subject)))
+        found.append(_change(transition, new, _endpoint_text(new.subject)))
     if isinstance(new.subject, Quarantined):
         if old is None or old.subject != new.subject:
-            place = f"{new.subject.address}: " if new.subject.address else ""
-            found.append(_change(Transition.QUARANTINED, new, place + new.subject.reason))
-    elif transition is None and new.status is Status.LEFT:
-        pass  # only the mark of a removed container changes after a leave
-    elif transition is None and old is not None and old.subject not in (None, new.subject):
-        found.append(_change(Transition.UPDATED, new, difference(old.subject, new.subject)))
+            prefix = f"{new.subject.address}: " if new.subject.address else ""
+            found.append(_change(Transition.QUARANTINED, new, prefix + new.subject.reason))
+        return found
+    # A container that has left may still get the tag `hosts.REMOVED`, which is no update worth reporting.
+    may_be_updated = transition is None and new.status is not Status.LEFT
+    if may_be_updated and old is not None and old.subject not in (None, new.subject):
+        found.append(_change(Transition.UPDATED, new, describe_update(old.subject, new.subject)))
     return found
 
 
@@ -243,16 +264,18 @@ def _transition(old: Entry | None, new: Entry) -> Transition | None:
     if old.status is new.status:
         return None
     if new.status is Status.ALIVE:
-        return None if old.subject is None else Transition.RETURNED  # HAProxy ran its server before it was listed
+        was_inherited = old.subject is None
+        return None if was_inherited else Transition.RETURNED
     return _DEPARTURE[new.status]
 
 
-def _clock_continues(old: Status, new: Status) -> bool:
+def _keeps_since(old: Status, new: Status) -> bool:
     """Return whether `since` stays: an agent that has just restarted may take a while to report `failed` again."""
     return old is new or (old is Status.UNSEEN and new is Status.FAILED)
 
 
-def _departure(old: Entry) -> Change:
+def _disappearance(old: Entry) -> Change:
+    """Return what to report of a member that the agent no longer lists."""
     if old.status is Status.ALIVE:
         return _change(Transition.UNSEEN, old, "")
     return _change(Transition.REAPED, old, f"was {old.status.value}")
@@ -269,15 +292,18 @@ def _change(transition: Transition, entry: Entry, detail: str) -> Change:
     return Change(transition, entry.name, entry.node, detail)
 
 
-def _endpoint(subject: Member | Quarantined | None) -> str:
+def _endpoint_text(subject: Member | Quarantined | None) -> str:
     if not isinstance(subject, Member):
         return ""
-    if subject.port is not None and subject.port_count is not None:
-        return f"{subject.address} ports {subject.port}-{subject.port + subject.port_count - 1}"
-    return str(subject.address) if subject.port is None else f"{subject.address} port {subject.port}"
+    if subject.port is None:
+        return str(subject.address)
+    if subject.port_count is None:
+        return f"{subject.address} port {subject.port}"
+    last_port = subject.port + subject.port_count - 1
+    return f"{subject.address} ports {subject.port}-{last_port}"
 
 
-def difference(old: Member | Quarantined | None, new: Member | Quarantined | None) -> str:
+def describe_update(old: Member | Quarantined | None, new: Member | Quarantined | None) -> str:
     """Return the fields in which two forms of a member differ, as in `tag weight 100 to 10, tag state set to drain`."""
     if not isinstance(new, Member):
         return ""
@@ -309,18 +335,23 @@ def balancers_of(table: Table, own: Address | None) -> Balancers:
     """Return the members tagged `role=balancer`, for templates that name them, such as in a `peers` section.
 
     `own` is the local agent's address, if known. A failed balancer stays, since it usually comes back; one that left
-    goes. Of several members with one node name, an alive one counts, and then the newest.
+    goes. A balancer in a container has a new Serf name after each restart, so several members may have one node name.
+    Of those an alive one counts, and then the newest.
     """
-    members = [
-        (entry.status is Status.ALIVE, entry.since, entry.name, Balancer(entry.node, entry.subject.address))
+    candidates = [
+        (entry, entry.subject.address)
         for entry in table.entries.values()
-        if isinstance(entry.subject, Member)
-        and entry.subject.role == ROLE
-        and entry.status not in (Status.LEAVING, Status.LEFT)
+        if isinstance(entry.subject, Member) and entry.subject.role == ROLE and entry.status not in _LEFT_ITSELF
     ]
-    found = {balancer.name: balancer for *_, balancer in sorted(members, key=lambda member: member[:3])}
-    this = next((each for each in found.values() if each.address == own), UNKNOWN.this)
-    return Balancers(this, tuple(each for _, each in sorted(found.items()) if each is not this))
+    candidates.sort(key=lambda candidate: _recency(candidate[0]))
+    by_node = {entry.node: Balancer(entry.node, address) for entry, address in candidates}  # the last one counts
+    this = next((each for each in by_node.values() if each.address == own), UNKNOWN.this)
+    others = tuple(each for _, each in sorted(by_node.items()) if each is not this)
+    return Balancers(this, others)
+
+
+def _recency(entry: Entry) -> tuple[bool, float, str]:
+    return entry.status is Status.ALIVE, entry.since, entry.name
 
 
 def lost_balancers(records: Iterable[MemberRecord]) -> list[MemberRecord]:
@@ -330,10 +361,14 @@ def lost_balancers(records: Iterable[MemberRecord]) -> list[MemberRecord]:
     """
     balancers = [record for record in records if record.tags.get(b"role") == ROLE.encode()]
     alive = [record for record in balancers if record.status == b"alive"]
-    nodes, endpoints = {_node(each) for each in alive}, {(each.address, each.port) for each in alive}
-    failed = (record for record in balancers if record.status == b"failed")
-    lost = (each for each in failed if _node(each) not in nodes and (each.address, each.port) not in endpoints)
-    return list({_node(each): each for each in lost}.values())
+    alive_nodes = {_node(record) for record in alive}
+    alive_endpoints = {(record.address, record.port) for record in alive}
+    lost_by_node = {}
+    for record in balancers:
+        has_restarted = _node(record) in alive_nodes or (record.address, record.port) in alive_endpoints
+        if record.status == b"failed" and not has_restarted:
+            lost_by_node[_node(record)] = record
+    return list(lost_by_node.values())
 
 
 def _node(record: MemberRecord) -> bytes:
@@ -343,7 +378,7 @@ def _node(record: MemberRecord) -> bytes:
 # --- matching services -------------------------------------------------------------------------------------------
 
 
-class _Matched(Protocol):
+class _MatchableService(Protocol):
     @property
     def match(self) -> Mapping[str, str]:
         """The tags that a member must have to serve; with none, no member serves."""
@@ -352,7 +387,9 @@ class _Matched(Protocol):
         """Return whether a member with these tags serves in the service."""
 
 
-S = TypeVar("S", bound=_Matched)
+S = TypeVar("S", bound=_MatchableService)
+
+_POSITION = itemgetter(0)
 
 
 class Matching(Generic[S]):
@@ -364,17 +401,23 @@ class Matching(Generic[S]):
     def __init__(self, services: Iterable[S]) -> None:
         self.services = tuple(services)
         self._by_tag: dict[tuple[str, str], list[tuple[int, S]]] = {}
-        sharing = Counter(tag for service in self.services for tag in service.match.items())
-        for number, service in enumerate(self.services):
-            if rarest := min(service.match.items(), key=sharing.__getitem__, default=None):
-                self._by_tag.setdefault(rarest, []).append((number, service))
+        """For a tag and its value, the services whose rarest tag that is, each with its position in `services`."""
+        frequency = Counter(tag for service in self.services for tag in service.match.items())
+        for position, service in enumerate(self.services):
+            if rarest := min(service.match.items(), key=frequency.__getitem__, default=None):
+                self._by_tag.setdefault(rarest, []).append((position, service))
 
     def services_of(self, tags: Mapping[str, str]) -> tuple[S, ...]:
         """Return the services in which a member with these tags serves, in their order."""
         by_tag = self._by_tag
         if by_tag.keys().isdisjoint(tags.items()):
             return ()
-        found = [each for tag in tags.items() if tag in by_tag for each in by_tag[tag] if each[1].matches(tags)]
+        found = []
+        for tag in tags.items():
+            if tag in by_tag:
+                for position, service in by_tag[tag]:
+                    if service.matches(tags):
+                        found.append((position, service))
         if len(found) > 1:
-            found.sort(key=itemgetter(0))
+            found.sort(key=_POSITION)
         return tuple(service for _, service in found)

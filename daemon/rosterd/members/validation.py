@@ -63,18 +63,19 @@ def effective_address(address: Address) -> Address:
 def denial_reason(address: Address) -> str:
     """Return why no server may have this address, as the rest of a sentence about it; empty if one may."""
     target = effective_address(address)
-    led = "" if target == address else f"leads to {target}, which "
+    via = "" if target == address else f"leads to {target}, which "
     if target.is_link_local:
-        # IPv6 would need an interface; at IPv4 clouds serve the secrets of their machines.
-        return f"{led}is link-local"
+        # An IPv6 one would need an interface. At an IPv4 one, clouds serve the secrets of their machines.
+        return f"{via}is link-local"
     if isinstance(target, IPv4Address):
-        is_machine, is_cloud = not any(target in each for each in _NO_SINGLE_MACHINE), target in _CLOUD_SERVICES
+        is_machine = not any(target in each for each in _NO_SINGLE_MACHINE)
+        is_cloud = target in _CLOUD_SERVICES
     else:
         is_machine = not any(target in each for each in _NO_SINGLE_MACHINE_V6)
         is_cloud = any(target in each for each in _CLOUD_SERVICES_V6)
     if not is_machine:
-        return f"{led}is multicast, reserved or unspecified"
-    return f"{led}is a cloud metadata service" if is_cloud else ""
+        return f"{via}is multicast, reserved or unspecified"
+    return f"{via}is a cloud metadata service" if is_cloud else ""
 
 
 # --- records -----------------------------------------------------------------------------------------------------
@@ -130,7 +131,7 @@ class TagRules:
         return cls(frozenset([each.name for each in services]), tuple([each for each in services if each.tags]))
 
     def validate_alike(self, other: TagRules, record: MemberRecord) -> bool:
-        """True if both rules give the same result."""
+        """Return whether a record is sure to parse the same under both rules."""
         return self.tagged == other.tagged and not names_a_service(record)
 
 
@@ -138,7 +139,10 @@ NO_RULES = TagRules()
 
 
 def names_a_service(record: MemberRecord) -> bool:
-    """True if it may have a tag such as `port.NAME`: only for those do the names of services matter."""
+    """Return whether a member may have a tag such as `port.NAME`: only then do the names of services matter.
+
+    This runs for every member after an edit of the services, so it only looks for a dot in the names of the tags.
+    """
     return b"." in b"".join(record.tags)
 
 
@@ -197,17 +201,20 @@ def template_tags(tags: Mapping[str, str], patterns: Mapping[str, str]) -> Mappi
 
 
 def _check_tags(tags: Mapping[bytes, bytes], service: TaggedService) -> None:
+    """Raise _InvalidField for a tag that the service gives to the template, if its value does not fit."""
     for tag, pattern in service.tags.items():
         raw = tags.get(tag.encode())
-        if raw is not None and not _fits(raw.decode("ascii", "replace"), pattern):
-            if not VALUE.fullmatch(raw.decode("ascii", "replace")):
-                raise _InvalidField(
-                    f"tag {tag} {_shown(raw)} must be {VALUE_RULE}, since "
-                    f"services.tags of {service.name} gives it to the template"
-                )
+        if raw is None:
+            continue
+        value = raw.decode("ascii", "replace")
+        if _fits(value, pattern):
+            continue
+        if not VALUE.fullmatch(value):
             raise _InvalidField(
-                f"tag {tag} {_shown(raw)} does not match {pattern}, from services.tags of {service.name}"
+                f"tag {tag} {_shown(raw)} must be {VALUE_RULE}, since "
+                f"services.tags of {service.name} gives it to the template"
             )
+        raise _InvalidField(f"tag {tag} {_shown(raw)} does not match {pattern}, from services.tags of {service.name}")
 
 
 def _fits(value: str, pattern: str) -> bool:
@@ -232,7 +239,7 @@ def _name(field: str, raw: bytes) -> str:
 
 
 def _node(record: MemberRecord, raw: bytes) -> str:
-    """Only a container from a host's list is called CONTAINER@HOST."""
+    """Parse the tag `node`. Only a container from a host's list may be called CONTAINER@HOST."""
     parts = raw.split(b"@", 1) if record.is_listed else [raw]
     return "@".join(_name("tag node", part) for part in parts)
 
@@ -246,8 +253,10 @@ def valid_node(record: MemberRecord) -> str:
 
 
 def _valid_states(tags: Mapping[bytes, bytes], services: Iterable[str]) -> Mapping[str, AdminState]:
+    """Return the states of a quarantined member that do parse, by service; the empty name is the whole member."""
+    state_tags = {"": "state"} | {service: f"state.{service}" for service in services}
     found = {}
-    for service, tag in (("", "state"), *((service, f"state.{service}") for service in services)):
+    for service, tag in state_tags.items():
         try:
             found[service] = _state(tags, tag)
         except _InvalidField:
@@ -294,7 +303,7 @@ def _service_tags(
                 _port_count(tags, f".{name}"),
             )
         except _InvalidField:
-            if name in services:
+            if name in services:  # otherwise the tag belongs to another program
                 raise
     return found
 
@@ -320,7 +329,7 @@ def _state(tags: Mapping[bytes, bytes], tag: str) -> AdminState:
 
 
 def _with_health(state: AdminState, tags: Mapping[str, str]) -> AdminState:
-    """A container that Docker calls unhealthy is drained, so it serves only as the last one."""
+    """Return `drain` for a ready container that Docker calls unhealthy, so that it serves only as a last resort."""
     return AdminState.DRAIN if state is AdminState.READY and is_unhealthy(tags) else state
 
 

@@ -20,6 +20,7 @@ MAX_PAYLOAD: Final = 463
 """Serf limits an event to 512 bytes after encoding. Its fields and the name take 41, and its clock up to 8 more."""
 
 MAX_RECEIVED: Final = 512
+"""Bytes of a received payload that are parsed. Any member can send one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,10 +36,12 @@ class Act:
 def payload_of(act: Act) -> bytes:
     """Encode an entry, truncating its longest texts until it fits."""
     texts = {key: text[:MAX_LENGTH] for key, text in asdict(act).items()}
-    while len(payload := json.dumps(texts, ensure_ascii=False).encode("utf-8", "replace")) > MAX_PAYLOAD:
+    while True:
+        payload = json.dumps(texts, ensure_ascii=False).encode("utf-8", "replace")
+        if len(payload) <= MAX_PAYLOAD:
+            return payload
         longest = max(texts, key=lambda key: len(texts[key]))
         texts[longest] = texts[longest][:-8]
-    return payload
 
 
 def act_in(payload: bytes) -> Act | None:

@@ -6,6 +6,7 @@ displayed, never used for routing.
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
 from collections.abc import Mapping
@@ -31,24 +32,30 @@ class InvalidPayload(Exception):
 
 
 def payload_of(state: BalancerState) -> bytes:
-    response: dict[str, object] = {
+    required: dict[str, object] = {
         "v": state.version,
         "h": state.haproxy,
         "r": state.is_ready,
         "m": state.members,
         "d": state.servers_digest,
         "a": round(state.serving_for_s, 1),
-        **({"o": state.routes_digest} if state.routes_digest else {}),
-        **({"t": state.acme_thumbprint} if state.acme_thumbprint else {}),
-        **({"u": state.rules_digest} if state.rules_digest else {}),
-        **({"e": state.settings_digest} if state.settings_digest else {}),
-        **({"x": state.missing_sets[:MAX_MISSING_SETS]} if state.missing_sets else {}),
     }
-    return with_digests(response, state.digests)
+    optional: dict[str, object] = {
+        "o": state.routes_digest,
+        "t": state.acme_thumbprint,
+        "u": state.rules_digest,
+        "e": state.settings_digest,
+        "x": state.missing_sets[:MAX_MISSING_SETS],
+    }
+    present = {key: value for key, value in optional.items() if value}
+    return with_digests(required | present, state.digests)
 
 
 def with_digests(response: dict[str, object], by_service: Mapping[str, str]) -> bytes:
-    """Return a response with as many digests as there is room for, in order of names; `c` says that some are cut."""
+    """Encode a response with as many of the services' digests as fit, in the order of their names.
+
+    The digests are in the field `s`. The field `c` is 1 if some are left out.
+    """
     room = MAX_PAYLOAD - len(_encoded(response | {"s": {}, "c": 0}))
     digests: dict[str, str] = {}
     for service, digest in sorted(by_service.items()):
@@ -58,7 +65,8 @@ def with_digests(response: dict[str, object], by_service: Mapping[str, str]) -> 
         if room < 0:
             break
         digests[service] = digest
-    return _encoded(response | {"s": digests, "c": int(len(digests) < len(by_service))})
+    is_cut = len(digests) < len(by_service)
+    return _encoded(response | {"s": digests, "c": int(is_cut)})
 
 
 def _encoded(response: Mapping[str, object]) -> bytes:
@@ -66,7 +74,7 @@ def _encoded(response: Mapping[str, object]) -> bytes:
 
 
 def object_in(payload: bytes) -> Mapping[str, object]:
-    """Raises InvalidPayload."""
+    """Parse a payload as a JSON object. Raises InvalidPayload."""
     if len(payload) > MAX_PAYLOAD:
         raise InvalidPayload(f"it has {len(payload)} bytes, more than {MAX_PAYLOAD}")
     try:
@@ -79,7 +87,7 @@ def object_in(payload: bytes) -> Mapping[str, object]:
 
 
 def digests_in(response: Mapping[str, object]) -> Mapping[str, str]:
-    """Raises InvalidPayload."""
+    """Return the digests that `with_digests` has put into a response. Raises InvalidPayload."""
     digests = response.get("s")
     if not isinstance(digests, dict) or not all(_is_word(word) for pair in digests.items() for word in pair):
         raise InvalidPayload("its digests are invalid")
@@ -99,25 +107,21 @@ def state_in(payload: bytes) -> BalancerState:
         digests=digests,
         serving_for_s=_number(response, "a", MAX_AGE_S),
         is_cut=response.get("c") == 1,
-        routes_digest=_word({"o": "", **response}, "o"),
-        acme_thumbprint=_word({"t": "", **response}, "t"),
-        rules_digest=_word({"u": "", **response}, "u"),
-        settings_digest=_word({"e": "", **response}, "e"),
+        routes_digest=_optional_word(response, "o"),
+        acme_thumbprint=_optional_word(response, "t"),
+        rules_digest=_optional_word(response, "u"),
+        settings_digest=_optional_word(response, "e"),
         missing_sets=_words(response.get("x", [])),
     )
 
 
-def states_in(answers: Mapping[str, bytes]) -> Mapping[str, BalancerState]:
+def states_in(responses: Mapping[str, bytes]) -> Mapping[str, BalancerState]:
     """Parse the responses, skipping invalid ones."""
-    found = {name: _state_or_none(payload) for name, payload in answers.items()}
-    return {name: state for name, state in found.items() if state is not None}
-
-
-def _state_or_none(payload: bytes) -> BalancerState | None:
-    try:
-        return state_in(payload)
-    except InvalidPayload:
-        return None
+    states = {}
+    for name, payload in responses.items():
+        with contextlib.suppress(InvalidPayload):
+            states[name] = state_in(payload)
+    return states
 
 
 def _is_word(value: object) -> bool:
@@ -134,6 +138,10 @@ def _word(response: Mapping[str, object], key: str) -> str:
     if not _is_word(value := response.get(key)):
         raise InvalidPayload(f"its field {key} is not a word of at most 64 letters, digits and signs")
     return str(value)
+
+
+def _optional_word(response: Mapping[str, object], key: str) -> str:
+    return _word(response, key) if key in response else ""
 
 
 def _number(response: Mapping[str, object], key: str, maximum: float) -> float:

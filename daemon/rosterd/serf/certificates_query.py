@@ -17,6 +17,8 @@ MAX_PAYLOAD: Final = 600
 
 
 class Holding(Enum):
+    """Whether a balancer has the certificate for a name. The values are the letters of the response."""
+
     HAS = "y"
     LACKS = "n"
     NOT_WANTED = "-"
@@ -49,6 +51,7 @@ def response_of(holdings: Iterable[Holding]) -> bytes:
 def holdings_in(response: bytes | None, names: list[str]) -> dict[str, Holding]:
     """Return what a balancer has said about each name; nothing if its response is missing or malformed."""
     try:
-        return dict(zip(names, map(Holding, (response or b"").decode()), strict=True))
+        letters = (response or b"").decode()
+        return {name: Holding(letter) for name, letter in zip(names, letters, strict=True)}
     except ValueError:
         return {}

@@ -1,4 +1,4 @@
-"""Where the members of a table gossip. Pure."""
+"""The gossip endpoints, address and port, of Serf's members. Pure."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ from rosterd.model import Address, Endpoint, MemberRecord, Snapshot
 from rosterd.model.seed import Seed
 
 _ALIVE: Final = b"alive"
-_MAPPED: Final = IPv6Address("::ffff:0:0").packed[:12]
-"""The prefix of an IPv4-mapped IPv6 address."""
+_IPV4_MAPPED_PREFIX: Final = IPv6Address("::ffff:0:0").packed[:12]
 
 
 def text_of(endpoint: Endpoint) -> str:
@@ -20,7 +19,7 @@ def text_of(endpoint: Endpoint) -> str:
     return str(Seed(str(address), port))
 
 
-def others(snapshot: Snapshot) -> tuple[MemberRecord, ...]:
+def other_alive_members(snapshot: Snapshot) -> tuple[MemberRecord, ...]:
     """Return the alive members that gossip, except the local agent itself."""
     alive = (record for record in snapshot.records if record.status == _ALIVE and not record.is_listed)
     return tuple(record for record in alive if record.name != snapshot.agent)
@@ -32,24 +31,23 @@ def endpoint_of(record: MemberRecord) -> Endpoint | None:
     return None if address is None else (address, record.port)
 
 
-def missing(wanted: Iterable[Endpoint], snapshot: Snapshot) -> tuple[Endpoint, ...]:
+def missing_endpoints(wanted: Iterable[Endpoint], snapshot: Snapshot) -> tuple[Endpoint, ...]:
     """Return the wanted endpoints at which no alive member gossips, each once, in the given order.
 
-    Addresses are compared as the agent sends them: to read those of ten thousand members takes a quarter of a second.
+    Addresses are compared as the agent sends them: parsing those of ten thousand members takes a quarter of a second.
     """
     present = {(record.address, record.port) for record in snapshot.records if record.status == _ALIVE}
-    return tuple(
-        endpoint
-        for endpoint in dict.fromkeys(wanted)
-        if not any((each, endpoint[1]) in present for each in _sent_as(endpoint))
-    )
+    unique = dict.fromkeys(wanted)
+    return tuple(endpoint for endpoint in unique if present.isdisjoint(_raw_forms(endpoint)))
 
 
-def _sent_as(endpoint: Endpoint) -> tuple[bytes, ...]:
-    """Return the bytes that an agent may send for the address: IPv4 ones have four or sixteen."""
-    address = endpoint[0]
-    mapped = (_MAPPED + address.packed,) if address.version == 4 else ()
-    return address.packed, *mapped
+def _raw_forms(endpoint: Endpoint) -> list[tuple[bytes, int]]:
+    """Return the forms in which an agent may send an endpoint: an IPv4 address has four bytes or sixteen."""
+    address, port = endpoint
+    forms = [(address.packed, port)]
+    if address.version == 4:
+        forms.append((_IPV4_MAPPED_PREFIX + address.packed, port))
+    return forms
 
 
 def _address(packed: bytes) -> Address | None:

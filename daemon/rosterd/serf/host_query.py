@@ -1,7 +1,7 @@
-"""The Serf query by which a command learns which service a person means: by its name, or by one of its host names.
+"""The Serf query by which a command learns which service an operator means: by its name, or by a host name.
 
-The payload is the person's word. The response has the names of services, separated by commas. Balancers before 0.4.0
-do not respond.
+The payload is what the operator typed. The response has the names of services, separated by commas. Balancers before
+0.4.0 do not respond.
 """
 
 from __future__ import annotations
@@ -16,17 +16,20 @@ QUERY: Final = "rosterd-service-of"
 MAX_SERVICES: Final = 10
 
 _NONE: Final = b"-"
-"""Serf takes an empty response for none."""
+"""The response if no service matches: Serf treats an empty response as no response."""
 
 
 def response_of(hosts: Mapping[str, Iterable[str]], payload: bytes) -> bytes:
-    """`hosts` are by service. The name of a service takes precedence over another one's host."""
-    word = payload.decode("ascii", "replace")
-    if word in hosts:
+    """Return the services that a query names; `hosts` has the host names of each service.
+
+    The name of a service takes precedence over another service's host name.
+    """
+    wanted = payload.decode("ascii", "replace")
+    if wanted in hosts:
         return payload
-    host = word.lower().rstrip(".")
-    names = (name for name, own in hosts.items() if host in map(str.lower, own))
-    return ",".join(sorted(names)[:MAX_SERVICES]).encode() or _NONE
+    wanted_host = wanted.lower().rstrip(".")
+    services = sorted(service for service, names in hosts.items() if wanted_host in map(str.lower, names))
+    return ",".join(services[:MAX_SERVICES]).encode() or _NONE
 
 
 def services_in(response: bytes) -> list[str]:

@@ -54,6 +54,8 @@ def _is_key(text: bytes) -> bool:
 
 
 class Keyring:
+    """The agent's keyring file, and the file beside it that has the new key during a rotation."""
+
     def __init__(self, path: Path) -> None:
         self._path = path
         self._next = path.with_name(f"{path.name}.next")
@@ -64,15 +66,15 @@ class Keyring:
         Raises:
             KeysError: the file is absent, may not be read, or is no keyring.
         """
-        with self._errors(self._path):
+        with self._file_errors(self._path):
             content = read_regular(self._path)
         try:
             found = parse_json(decoded(content))
         except ValueError:
             found = None
-        if not isinstance(found, list) or not found or not all(isinstance(key, str) for key in found):
-            raise KeysError(f"{self._path} is not a Serf keyring")
-        return tuple(found)
+        if isinstance(found, list) and found and all(isinstance(key, str) for key in found):
+            return tuple(found)
+        raise KeysError(f"{self._path} is not a Serf keyring")
 
     def next_key(self) -> str | None:
         """Return the new key of a rotation that has begun and not ended; None if there is none.
@@ -80,7 +82,7 @@ class Keyring:
         Raises:
             KeysError: the file may not be read, or is a link.
         """
-        with self._errors(self._next):
+        with self._file_errors(self._next):
             try:
                 # The agent's user owns the directory. A link there could name a file of root's, which all members get.
                 descriptor = os.open(self._next, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -93,20 +95,21 @@ class Keyring:
     def make_next_key(self) -> str:
         """Make a new key, save it, and return it."""
         key = base64.b64encode(secrets.token_bytes(KEY_BYTES)).decode()
-        with self._errors(self._next):
+        with self._file_errors(self._next):
             replace_file(self._next, f"{key}\n".encode())
         return key
 
     def remove_next_key(self) -> None:
         """Remove the saved new key at the end of a rotation: the agent's own file has it."""
-        with self._errors(self._next):
+        with self._file_errors(self._next):
             self._next.unlink(missing_ok=True)
 
     def __str__(self) -> str:
         return str(self._path)
 
     @contextmanager
-    def _errors(self, path: Path) -> Iterator[None]:
+    def _file_errors(self, path: Path) -> Iterator[None]:
+        """Convert an error of the system in this context to a KeysError with its remedy."""
         try:
             yield
         except PermissionError:
@@ -145,7 +148,8 @@ class KeyTable:
 
 
 Progress = Callable[[str], None]
-Command = Callable[[str], Awaitable[KeyReport]]
+KeyCommand = Callable[[str], Awaitable[KeyReport]]
+"""One of Serf's key commands, which takes the key."""
 
 
 @asynccontextmanager
@@ -188,12 +192,12 @@ class KeyRotation:
         Raises:
             KeysError: a member does not respond, or gossip is not encrypted.
         """
-        report = await self._complete(lambda _: self._agent.list_keys(), "")
-        return KeyTable(report.keys, report.nodes, away(await self._nodes()))
+        report = await self._repeat_until_done(lambda _: self._agent.list_keys(), "")
+        return KeyTable(report.keys, report.nodes, away_nodes(await self._nodes()))
 
     async def require_no_failed_node(self) -> None:
         """Raise KeysError for failed nodes: they may only hang, and could not come back after a rotation."""
-        if names := failed(await self._nodes(), self._without):
+        if names := failed_nodes(await self._nodes(), self._without):
             options = " ".join(f"--without {name}" for name in names)
             raise KeysError(
                 f"no response from {', '.join(names)}, which a new key would cut off: repair the agent or its network, "
@@ -207,15 +211,16 @@ class KeyRotation:
             KeysError: a member did not complete a step; the next call continues.
         """
         in_use = keyring.read()[0]
-        old = (await self.table()).keys
+        existing = (await self.table()).keys
         await self.require_no_failed_node()
-        if in_use not in old:
+        if in_use not in existing:
             raise KeysError(f"the agent here does not use the keys in {keyring}: start it with this `keyring_file`")
-        new = pending_key(keyring.next_key(), old)
+        new = pending_key(keyring.next_key(), existing)
         progress("a rotation that was interrupted continues" if new else "a new key is made")
         new = new or keyring.make_next_key()
+        old = sorted(existing.keys() - {new})
         try:
-            await self._replace(new, sorted(old.keys() - {new}), keyring, progress)
+            await self._replace(new, old, keyring, progress)
         except KeysError as error:
             raise KeysError(
                 f"{error}\nthe rotation is not complete; responsive members stay connected. "
@@ -224,25 +229,28 @@ class KeyRotation:
         keyring.remove_next_key()
 
     async def _replace(self, new: str, old: Iterable[str], keyring: Keyring, progress: Progress) -> None:
-        install, use, remove = self._agent.install_key, self._agent.use_key, self._agent.remove_key
-        report = await self._step(install, new)
-        progress(f"the new key {digest_of(new)} is accepted by {_members(report)}")
+        """Run the three steps: install the new key, use it, and remove the old ones."""
+        report = await self._step(self._agent.install_key, new)
+        progress(f"the new key {digest_of(new)} is accepted by {_member_count(report)}")
         if new not in keyring.read():
             raise KeysError(f"the agent here does not keep its keys in {keyring}: start it with this `keyring_file`")
-        # A member that has joined since then has only the old key.
-        report = await self._step(use, new, before=install)
-        progress(f"it is used by {_members(report)}")
+        # Install it again first: a member that has joined since the first step has only the old key.
+        report = await self._step(self._agent.use_key, new, before=self._agent.install_key)
+        progress(f"it is used by {_member_count(report)}")
         for key in old:
-            report = await self._step(remove, key)
-            progress(f"the old key {digest_of(key)} is removed from {_members(report)}")
+            report = await self._step(self._agent.remove_key, key)
+            progress(f"the old key {digest_of(key)} is removed from {_member_count(report)}")
 
-    async def _step(self, command: Command, key: str, before: Command | None = None) -> KeyReport:
-        report = await self._complete(command, key, before)
-        await self.require_no_failed_node()
+    async def _step(self, command: KeyCommand, key: str, before: KeyCommand | None = None) -> KeyReport:
+        report = await self._repeat_until_done(command, key, before)
+        await self.require_no_failed_node()  # the command also succeeds once Serf has declared a hung member failed
         return report
 
-    async def _complete(self, command: Command, key: str, before: Command | None = None) -> KeyReport:
-        """Repeat a command until every member has carried it out, or the time is over."""
+    async def _repeat_until_done(self, command: KeyCommand, key: str, before: KeyCommand | None = None) -> KeyReport:
+        """Repeat a command until every member has carried it out, or the time is over.
+
+        `before` is sent ahead of each attempt.
+        """
         loop = asyncio.get_running_loop()
         give_up_at = loop.time() + self._within_s
         while True:
@@ -251,20 +259,24 @@ class KeyRotation:
                     await before(key)
                 return await command(key)
             except KeysRefused as refused:
-                if any(_NOT_ENCRYPTED in words for words in refused.report.messages.values()):
+                if any(_NOT_ENCRYPTED in message for message in refused.report.messages.values()):
                     raise KeysError("the cluster has no key: its gossip is not encrypted") from refused
                 if loop.time() >= give_up_at:
-                    raise KeysError("\n".join(await self._problems(refused.report))) from refused
+                    problems = await self._problems(refused.report)
+                    raise KeysError("\n".join(problems)) from refused
             await asyncio.sleep(RETRY_S)
 
     async def _problems(self, report: KeyReport) -> list[str]:
         """Return a line for each member that refused, and one for those that did not respond."""
         nodes = await self._nodes()
-        names = {node.name: str(node) for node in nodes}
-        problems = [f"{names.get(name, escaped(name))}: {escaped(words)}" for name, words in report.messages.items()]
-        if silent := report.nodes - report.responses:
-            found = ", ".join(await self._silent(nodes)) or "a response was lost; try again"
-            problems.append(f"{silent} of {report.nodes} members did not respond: {found}")
+        labels = {node.name: str(node) for node in nodes}
+        problems = []
+        for name, message in report.messages.items():
+            label = labels.get(name, escaped(name))
+            problems.append(f"{label}: {escaped(message)}")
+        if silent_count := report.nodes - report.responses:
+            which = ", ".join(await self._silent(nodes)) or "a response was lost; try again"
+            problems.append(f"{silent_count} of {report.nodes} members did not respond: {which}")
         return problems
 
     async def _silent(self, nodes: Collection[Node]) -> list[str]:
@@ -273,7 +285,7 @@ class KeyRotation:
         async for record in self._agent.query(PING, within=PING_WITHIN_S):
             if isinstance(record, QueryAck):
                 silent.pop(record.sender, None)
-        return [*silent.values(), *failed(nodes, self._without)]
+        return [*silent.values(), *failed_nodes(nodes, self._without)]
 
     async def _nodes(self) -> tuple[Node, ...]:
         """Return Serf's members, and as failed ones the missing machines that it has forgotten."""
@@ -281,30 +293,31 @@ class KeyRotation:
         nodes = nodes_of(records)
         listed = {node.name for node in nodes}
         forgotten = [each for each in still_missing(self._missing, records, time.time()) if each.member not in listed]
-        return (*nodes, *(Node(each.member, escaped(each.node), "failed", state="") for each in forgotten))
+        as_failed = [Node(machine.member, escaped(machine.node), status="failed", state="") for machine in forgotten]
+        return (*nodes, *as_failed)
 
 
 def pending_key(saved: str | None, keys: Mapping[str, int]) -> str | None:
     """Return the new key of a rotation that was interrupted; None if there is nothing to continue.
 
-    A key that no member has was never sent, or another balancer has replaced it since. One that is the only key has
-    replaced the others: the next rotation has to make another one.
+    If no member has the `saved` key, it was never sent, or another balancer has replaced it since. If it is the only
+    key, its rotation was completed, and the next rotation needs a new key.
     """
     return saved if saved in keys and len(keys) > 1 else None
 
 
-def away(nodes: Iterable[Node]) -> tuple[str, ...]:
+def away_nodes(nodes: Iterable[Node]) -> tuple[str, ...]:
     """Return the nodes that have no alive member; each start of an agent creates a new member."""
     alive = {node.node for node in nodes if node.is_alive}
     return tuple(dict.fromkeys(node.node for node in nodes if node.node not in alive))
 
 
-def failed(nodes: Collection[Node], without: Collection[str]) -> tuple[str, ...]:
+def failed_nodes(nodes: Collection[Node], without: Collection[str]) -> tuple[str, ...]:
     """Return the nodes that are away and have not left, except those in `without`."""
-    excused = set(without)
-    silent = {node.node for node in nodes if node.status == "failed" and not {node.node, node.name} & excused}
-    return tuple(name for name in away(nodes) if name in silent)
+    excluded = set(without)
+    failed = {node.node for node in nodes if node.status == "failed" and excluded.isdisjoint((node.node, node.name))}
+    return tuple(name for name in away_nodes(nodes) if name in failed)
 
 
-def _members(report: KeyReport) -> str:
-    return f"{report.nodes} member{'s' * (report.nodes != 1)}"
+def _member_count(report: KeyReport) -> str:
+    return "1 member" if report.nodes == 1 else f"{report.nodes} members"

@@ -29,18 +29,25 @@ class Switches:
     services: frozenset[str] = frozenset()
 
     def merged(self, other: Switches) -> Switches:
-        """Return the later one. Two commands of the same version both count; one that ends a maintenance repeats."""
+        """Return the later list, or the union of two lists of the same version.
+
+        The union may undo a command that ended a maintenance at the same moment. That command then repeats its change.
+        """
         if self.version != other.version:
             return self if self.version > other.version else other
         return Switches(self.version, self.services | other.services)
 
     def switched(self, service: str, *, on: bool, now_ms: int) -> Switches:
-        """Return the next version, which is later even if this machine's clock is behind."""
-        return Switches(max(self.version + 1, now_ms), self.services | {service} if on else self.services - {service})
+        """Return the list with a service's maintenance turned on or off."""
+        version = max(self.version + 1, now_ms)  # later even if this machine's clock is behind
+        services = self.services | {service} if on else self.services - {service}
+        return Switches(version, services)
 
     @property
     def fits(self) -> bool:
-        return sum(len(name) + 3 for name in self.services) <= MAX_NAMES_BYTES
+        """True if the list fits into a query."""
+        quotes_and_comma = 3
+        return sum(len(name) + quotes_and_comma for name in self.services) <= MAX_NAMES_BYTES
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,28 +59,41 @@ class Message:
     state: str = ""
 
 
-SERVING, CLOSED = "serving", "closed"
-"""What HAProxy does with the requests of the service."""
-
-BY_KEY, UNKNOWN, UNFIT, UNREACHABLE = "key", "unknown", "unfit", "unreachable"
-"""The settings have `maintenance = true`; have no such service; it is a canary or TCP; HAProxy does not respond."""
+# The values of `Message.state`.
+SERVING: Final = "serving"
+"""HAProxy passes the service's requests to its servers."""
+CLOSED: Final = "closed"
+"""HAProxy has the service in maintenance."""
+BY_KEY: Final = "key"
+"""The settings have `maintenance = true` for the service."""
+UNKNOWN: Final = "unknown"
+"""The balancer has no such service."""
+UNFIT: Final = "unfit"
+"""The service is a canary, or in TCP mode."""
+UNREACHABLE: Final = "unreachable"
+"""HAProxy does not respond."""
 
 
 def payload_of(message: Message) -> bytes:
-    version, names = message.switches.version, sorted(message.switches.services)
-    fields = {"at": version, "services": names, "service": message.service, "state": message.state}
+    fields = {
+        "at": message.switches.version,
+        "services": sorted(message.switches.services),
+        "service": message.service,
+        "state": message.state,
+    }
     return json.dumps(fields, separators=(",", ":")).encode()
 
 
 def message_in(payload: bytes) -> Message:
-    """Raises InvalidPayload."""
+    """Parse a query or a response. Raises InvalidPayload."""
     try:
         found = json.loads(payload)
     except (ValueError, RecursionError):
         raise InvalidPayload("it is not JSON") from None
     match found:
         case {"at": int(version), "services": list(names), "service": str(service), "state": str(state)}:
-            words = (*names, *filter(None, (service, state)))
-            if 0 <= version < 2**63 and all(isinstance(word, str) and NAME.fullmatch(word) for word in words):
+            optional = [word for word in (service, state) if word]
+            are_words_valid = all(isinstance(word, str) and NAME.fullmatch(word) for word in (*names, *optional))
+            if 0 <= version < 2**63 and are_words_valid:
                 return Message(Switches(version, frozenset(names)), service, state)
     raise InvalidPayload("it has no valid list of services")

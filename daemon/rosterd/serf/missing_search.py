@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import structlog
 
 from rosterd.errors import SerfError, SerfRefused
-from rosterd.members.missing import Dialled, Machine, MissingMachines
+from rosterd.members.missing import DialResult, Machine, MissingMachines
 from rosterd.serf.endpoints import text_of
 from rosterd.system.stored_json import StoredJson
 
@@ -43,9 +43,10 @@ class _Stored(NamedTuple):
 
 
 class MissingSearch:
-    """Follows the snapshots of `latest`, and gives `show` the nodes for the status whenever they change.
+    """Finds missing machines in the snapshots, dials them, and reports them for the status.
 
-    `join` has the local agent join an endpoint within some seconds.
+    `latest` returns the agent's last snapshot. `join` has the local agent join an endpoint within some seconds.
+    `show` gets the missing nodes whenever they change.
     """
 
     def __init__(  # noqa: PLR0913  keyword-only dependencies
@@ -68,6 +69,7 @@ class MissingSearch:
         self._restarted_file = restarted_file(state_dir)
         self._missing = MissingMachines()
         self._dialling: set[Endpoint] = set()
+        """The attempts in progress. A machine stays due until its attempt has a result."""
         self._shown: tuple[MissingNode, ...] = ()
         self._writer = writers.add(self._file.path, self._write, self._log_file_error)
 
@@ -78,7 +80,7 @@ class MissingSearch:
         async with asyncio.TaskGroup() as dials:
             while True:
                 if (snapshot := self._latest()) is not None:
-                    self._missing.see(snapshot, time.time())
+                    self._missing.update_from(snapshot, time.time())
                     self._publish()
                     self._start_dials(dials)
                     await self._store()
@@ -96,31 +98,33 @@ class MissingSearch:
         for machine in self._missing.due(time.time()):
             if machine.endpoint not in self._dialling:
                 self._dialling.add(machine.endpoint)
-                dials.create_task(self._search(machine))
+                dials.create_task(self._dial_and_record(machine))
 
-    async def _search(self, machine: Machine) -> None:
+    async def _dial_and_record(self, machine: Machine) -> None:
         result = await self._dial(machine)
         self._dialling.remove(machine.endpoint)
-        self._missing.note(machine.endpoint, result, time.time())
-        if result is Dialled.JOINED:
+        self._missing.record_dial(machine.endpoint, result, time.time())
+        if result is DialResult.JOINED:
             log.info("missing_node.joined", node=machine.node, address=text_of(machine.endpoint))
 
-    async def _dial(self, machine: Machine) -> Dialled:
+    async def _dial(self, machine: Machine) -> DialResult:
+        """Connect to the machine's gossip port, and only if that succeeds have the agent join it."""
         address, port = machine.endpoint
         try:
             _, writer = await asyncio.wait_for(asyncio.open_connection(str(address), port), CONNECT_WITHIN_S)
         except OSError:  # a timeout too
-            return Dialled.SILENT
+            return DialResult.SILENT
         writer.close()
         try:
             await self._join(text_of(machine.endpoint), JOIN_WITHIN_S)
         except SerfRefused:
-            return Dialled.REFUSED
+            return DialResult.REFUSED
         except SerfError:  # the local agent's fault, which says nothing about the machine
-            return Dialled.SILENT
-        return Dialled.JOINED
+            return DialResult.SILENT
+        return DialResult.JOINED
 
     def _publish(self) -> None:
+        """Pass a change of the missing nodes to the status, and log each node that is new, or new in its state."""
         shown = self._missing.shown(time.time(), self._warning_s)
         if shown == self._shown:
             return
@@ -132,10 +136,13 @@ class MissingSearch:
         self._show(shown)
 
     async def _store(self) -> None:
-        await self._writer.save(_Stored(list(self._missing.machines.values()), self._missing.restarted))
+        machines = list(self._missing.machines.values())
+        await self._writer.save(_Stored(machines, self._missing.restarted))
 
     def _read(self) -> _Stored:
-        return _Stored(self._file.read() or [], self._restarted_file.read() or frozenset())
+        machines = self._file.read() or []
+        restarted = self._restarted_file.read() or frozenset()
+        return _Stored(machines, restarted)
 
     def _write(self, stored: _Stored) -> None:
         rows = [_row_of(each) for each in stored.machines]
@@ -152,7 +159,12 @@ def machines_file(state_dir: Path) -> StoredJson[list[Machine]]:
 
 def restarted_file(state_dir: Path) -> StoredJson[frozenset[str]]:
     """Return a reader of the restarted members in the same file."""
-    return StoredJson(state_dir / FILE, lambda stored: frozenset(map(str, stored.get("restarted", ()))))
+    return StoredJson(state_dir / FILE, _restarted_in)
+
+
+def _restarted_in(stored: Any) -> frozenset[str]:  # noqa: ANN401  any JSON value
+    names = stored.get("restarted", ())  # the files of older releases lack the key
+    return frozenset(map(str, names))
 
 
 def _row_of(machine: Machine) -> dict[str, object]:

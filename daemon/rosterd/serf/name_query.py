@@ -21,16 +21,17 @@ class NameHolders:
 
     def __init__(self, entries: Callable[[], Mapping[str, Entry]]) -> None:
         self._entries = entries
-        self._freed: set[tuple[str, float]] = set()
-        """Names, each with the time of its failure: a later failure holds the name again."""
+        self._freed: dict[str, float] = {}
+        """The freed names, each with the time of its member's failure: a later failure holds the name again."""
 
     def free(self, name: str) -> bool:
         """Free the name of a failed member, and return whether it was held."""
         holder = self._holder(name)
         if holder is None or holder.status not in (Status.FAILED, Status.UNSEEN):
             return False
-        self._freed = {(each, since) for each, since in self._freed if each != name and each in self._entries()}
-        self._freed.add((name, holder.since))
+        entries = self._entries()
+        self._freed = {each: since for each, since in self._freed.items() if each in entries}
+        self._freed[name] = holder.since
         return True
 
     async def answer(self, payload: bytes) -> bytes:
@@ -39,11 +40,12 @@ class NameHolders:
         if holder is None or holder.record is None:
             return b"{}"
         status = Status.FAILED if holder.status is Status.UNSEEN else holder.status
-        return json.dumps({"status": status.value, "address": _as_serf_prints(holder.record.address)}).encode()
+        address = _as_serf_prints(holder.record.address)
+        return json.dumps({"status": status.value, "address": address}).encode()
 
     def _holder(self, name: str) -> Entry | None:
         entry = self._entries().get(name)
-        if entry is None or entry.status is Status.LEFT or (name, entry.since) in self._freed:
+        if entry is None or entry.status is Status.LEFT or self._freed.get(name) == entry.since:
             return None
         return entry
 

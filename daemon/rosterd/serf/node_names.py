@@ -18,11 +18,11 @@ from typing import Final
 
 from rosterd.errors import NodeUnknown
 from rosterd.escaping import printable
-from rosterd.members.hosts import host_of, hosts_in, is_meant
+from rosterd.members.hosts import host_of, hosts_in, matches_name
 from rosterd.members.validation import NAME, stripped_tags, valid_node
 from rosterd.model import AdminState, MemberRecord, member_of
 
-SHOWN: Final = 20
+MAX_NAMES_SHOWN: Final = 20
 """Maximum number of names that the error for an unknown name lists."""
 
 STATE: Final = "state"
@@ -33,19 +33,21 @@ _ALIVE: Final = "alive"
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """`name` is the Serf name, `node` the tag `node`; `state` and `service_states` are the tags `state[.SERVICE]`.
-
-    `services` are those that the command selects; empty for the whole node. `host_agent` is the Serf name of the member
-    that lists a container, and sets its state; empty for a node with an agent of its own.
-    """
+    """A member as the target of a command."""
 
     name: str
+    """The Serf name."""
     node: str
+    """The tag `node`, or else the Serf name."""
     status: str
     state: str
+    """The tag `state`."""
     service_states: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """The tags `state.SERVICE`, by service."""
     services: tuple[str, ...] = ()
+    """The services that the command selects; empty for the whole node."""
     host_agent: str = ""
+    """For a container, the Serf name of its host, which sets its state; empty for a node with an agent of its own."""
 
     def __str__(self) -> str:
         return self.path if self.node == self.name else f"{self.path} ({self.name})"
@@ -62,9 +64,9 @@ class Node:
 
     def shows(self, state: AdminState, services: tuple[str, ...]) -> bool:
         """Return whether the tags for these services have this state; without services, the plain tag."""
-        ready = AdminState.READY.value
-        found = [self.service_states.get(service, ready) for service in services] or [self.state]
-        return all(each == state.value for each in found)
+        if not services:
+            return self.state == state.value
+        return all(self.service_states.get(service, AdminState.READY.value) == state.value for service in services)
 
     @property
     def is_alive(self) -> bool:
@@ -74,12 +76,23 @@ class Node:
 def nodes_of(records: Iterable[MemberRecord]) -> tuple[Node, ...]:
     """Return the members whose name parses, in the order of their names."""
     records = tuple(records)
-    hosts, nodes = hosts_in(records), []
+    hosts = hosts_in(records)
+    nodes = []
     for record in records:
-        if name := _name(record.name):
-            host = host_of(record, hosts)
-            node = Node(name, valid_node(record) or name, printable(record.status), *_states(record))
-            nodes.append(replace(node, host_agent=host.agent) if host else node)
+        name = _valid_name(record.name)
+        if not name:
+            continue
+        host = host_of(record, hosts)
+        state, service_states = _states(record)
+        node = Node(
+            name=name,
+            node=valid_node(record) or name,
+            status=printable(record.status),
+            state=state,
+            service_states=service_states,
+            host_agent=host.agent if host else "",
+        )
+        nodes.append(node)
     return tuple(sorted(nodes, key=lambda node: (node.node, node.name)))
 
 
@@ -91,37 +104,47 @@ def find(nodes: Sequence[Node], wanted: Iterable[str]) -> tuple[Node, ...]:
     """
     found: dict[str, Node] = {}
     problems: list[str] = []
-    for path in spelled_out(nodes, wanted):
+    for path in expand_short_names(nodes, wanted):
         name, *services = path.split("/")
-        meant = [node for node in nodes if is_meant(name, node.name, node.node)]
-        alive = [node for node in meant if node.is_alive]
-        if len(alive) == 1:
-            before = found.get(alive[0].name)
-            if before is not None and bool(before.services) is not bool(services):
+        matching = [node for node in nodes if matches_name(name, node.name, node.node)]
+        alive = [node for node in matching if node.is_alive]
+        if len(alive) != 1:
+            problems.append(_ambiguous(name, alive) if alive else _not_alive(name, matching, nodes))
+            continue
+        (node,) = alive
+        if earlier := found.get(node.name):  # as in `drain web1/shop web1/blog`
+            if bool(earlier.services) is not bool(services):
                 problems.append(
                     f"{name} is given with a service and without: use a separate command for the whole node"
                 )
-            meant_before = before.services if before else ()
-            found[alive[0].name] = replace(alive[0], services=tuple(dict.fromkeys((*meant_before, *services))))
-        elif alive:
-            are_distinct = len({node.node for node in alive}) == len(alive)
-            names = [node.node if are_distinct and node.node != name else node.name for node in alive]
-            problems.append(f"{name!r} is the name of {len(alive)} alive nodes; {choice_among(name, names)}")
-        elif meant:
-            problems.append(
-                "; ".join(f"{node} is {node.status}, and only an alive node can set its state" for node in meant)
-            )
-        elif any(member_of(name) in (node.name, node.node) for node in nodes):
-            problems.append(one_port_refusal(name))
-        else:
-            problems.append(f"there is no node {name!r}; alive are: {_listed(nodes)}")
+            services = [*earlier.services, *services]
+        found[node.name] = replace(node, services=tuple(dict.fromkeys(services)))
     if problems:
         raise NodeUnknown("\n".join(problems))
     return tuple(found.values())
 
 
-def choice_among(name: str, unique_names: Sequence[str]) -> str:
-    """Return the remedy for a name that several nodes have. One of them may have no other, as beside its clone."""
+def _ambiguous(name: str, alive: Sequence[Node]) -> str:
+    """Return the error for a name that several alive nodes have, with a name for each that tells them apart."""
+    are_nodes_distinct = len({node.node for node in alive}) == len(alive)
+    unique_names = [node.node if are_nodes_distinct and node.node != name else node.name for node in alive]
+    return f"{name!r} is the name of {len(alive)} alive nodes; {ambiguity_remedy(name, unique_names)}"
+
+
+def _not_alive(name: str, matching: Sequence[Node], nodes: Sequence[Node]) -> str:
+    """Return the error for a name that no alive node has; `matching` are the members that have it."""
+    if matching:
+        return "; ".join(f"{node} is {node.status}, and only an alive node can set its state" for node in matching)
+    if any(member_of(name) in (node.name, node.node) for node in nodes):
+        return one_port_refusal(name)
+    return f"there is no node {name!r}; alive are: {_alive_names(nodes)}"
+
+
+def ambiguity_remedy(name: str, unique_names: Sequence[str]) -> str:
+    """Return the remedy for a name that several nodes have.
+
+    One of them may have no other name, such as a machine whose clone has joined with the same tag `node`.
+    """
     others = ", ".join(each for each in unique_names if each != name)
     if name not in unique_names:
         return f"give one of these: {others}"
@@ -136,27 +159,30 @@ def one_port_refusal(name: str) -> str:
     )
 
 
-def spelled_out(nodes: Sequence[Node], wanted: Iterable[str]) -> list[str]:
+def expand_short_names(nodes: Sequence[Node], wanted: Iterable[str]) -> list[str]:
     """Return the names with CONTAINER@HOST in the place of `@HOST` and of a unique CONTAINER. Others stay as given."""
     names: list[str] = []
     for path in wanted:
         name, slash, services = path.partition("/")
-        meant = [node for node in nodes if node.is_alive and is_meant(name, node.name, node.node)]
-        is_short = all(name not in (node.name, node.node) for node in meant)
-        if meant and is_short and (len(meant) == 1 or name.startswith("@")):
-            names += (f"{node.node}{slash}{services}" for node in meant)
+        matching = [node for node in nodes if node.is_alive and matches_name(name, node.name, node.node)]
+        is_short = all(name not in (node.name, node.node) for node in matching)
+        is_unambiguous = len(matching) == 1 or name.startswith("@")
+        if matching and is_short and is_unambiguous:
+            names += (f"{node.node}{slash}{services}" for node in matching)
         else:
             names.append(path)
     return names
 
 
-def _listed(nodes: Sequence[Node]) -> str:
+def _alive_names(nodes: Sequence[Node]) -> str:
     names = list(dict.fromkeys(node.node for node in nodes if node.is_alive))
-    more = [f"and {len(names) - SHOWN} more"] if len(names) > SHOWN else []
-    return ", ".join([*names[:SHOWN], *more])
+    shown = names[:MAX_NAMES_SHOWN]
+    if len(names) > MAX_NAMES_SHOWN:
+        shown.append(f"and {len(names) - MAX_NAMES_SHOWN} more")
+    return ", ".join(shown)
 
 
-def _name(raw: bytes) -> str:
+def _valid_name(raw: bytes) -> str:
     text = raw.decode("ascii", "replace")
     return text if NAME.fullmatch(text) else ""
 
@@ -165,5 +191,6 @@ def _states(record: MemberRecord) -> tuple[str, Mapping[str, str]]:
     """Return the tag `state`, and the tags for single services."""
     tags = stripped_tags(record.tags)
     states = {printable(tag): printable(value.lower()) for tag, value in tags.items() if tag.startswith(b"state")}
-    of_services = {tag.removeprefix(f"{STATE}."): state for tag, state in states.items() if tag.startswith(f"{STATE}.")}
-    return states.get(STATE, AdminState.READY.value), of_services
+    prefix = f"{STATE}."
+    by_service = {tag.removeprefix(prefix): state for tag, state in states.items() if tag.startswith(prefix)}
+    return states.get(STATE, AdminState.READY.value), by_service

@@ -22,7 +22,7 @@ from rosterd.model import MemberRecord, Snapshot
 from rosterd.model.layered import between_common_ends
 from rosterd.model.member import BlockedUdp
 from rosterd.serf.stored_lists import read_lists
-from serf_rpc import Deadlines, QueryAnswer, connect
+from serf_rpc import Agent, Deadlines, QueryAnswer, connect
 from serf_rpc.session import MemberList
 from serf_rpc.values import Member
 
@@ -57,7 +57,7 @@ def record_of(member: Member) -> MemberRecord:
     return MemberRecord(member.raw_name, member.raw_address, member.port, member.raw_tags, member.raw_status)
 
 
-def _kept(old: MemberRecord | None, new: MemberRecord) -> MemberRecord:
+def _old_if_equal(old: MemberRecord | None, new: MemberRecord) -> MemberRecord:
     return old if old is not None and old == new else new
 
 
@@ -69,14 +69,18 @@ class Snapshots:
         self._records: tuple[MemberRecord, ...] = ()
 
     def of(self, table: MemberList) -> Snapshot:
-        before, after = between_common_ends(self._members, table.members)
-        known = {each.name: each for each in self._records[before]}
-        changed = (_kept(known.get(member.raw_name), record_of(member)) for member in table.members[after])
-        self._records = (*self._records[: before.start], *changed, *self._records[before.stop :])
+        # Among thousands of members few change, so only the part between the unchanged ends is converted.
+        old_part, new_part = between_common_ends(self._members, table.members)
+        old_records = {record.name: record for record in self._records[old_part]}
+        changed = [_old_if_equal(old_records.get(each.raw_name), record_of(each)) for each in table.members[new_part]]
+        self._records = (*self._records[: old_part.start], *changed, *self._records[old_part.stop :])
         self._members = table.members
-        stats = table.stats
         return Snapshot(
-            self._records, stats.health_score, stats.raw_agent, stats.encrypted, blocked_udp=_blocked_udp(table)
+            records=self._records,
+            health_score=table.stats.health_score,
+            agent=table.stats.raw_agent,
+            encrypted=table.stats.encrypted,
+            blocked_udp=_blocked_udp(table),
         )
 
 
@@ -85,7 +89,8 @@ def _blocked_udp(table: MemberList) -> BlockedUdp | None:
         return None
     own = (each for each in table.members if each.raw_name == table.stats.raw_agent)
     ports = {each.port for each in (*table.tcp_only, *own)}
-    return BlockedUdp(tuple(each.name for each in table.tcp_only), tuple(sorted(ports)))
+    names = tuple(each.name for each in table.tcp_only)
+    return BlockedUdp(names, tuple(sorted(ports)))
 
 
 CALLER_DECIDES: Final = Deadlines(reply_s=math.inf, join_s=math.inf)
@@ -112,7 +117,9 @@ async def join(
     try:
         with serf_errors():
             async with asyncio.timeout(within), connect(address, auth_key=auth_key, deadlines=CALLER_DECIDES) as agent:
-                return await (agent.join_and_replay if is_member else agent.join)([endpoint])
+                if is_member:
+                    return await agent.join_and_replay([endpoint])
+                return await agent.join([endpoint])
     except TimeoutError:
         raise SerfUnreachable(f"no response to `join` within {within:g} s") from None
 
@@ -161,21 +168,26 @@ async def ask_balancers(
     with serf_errors(), contextlib.suppress(TimeoutError):
         async with asyncio.timeout(2 * within), contextlib.AsyncExitStack() as stack:
             agent = await stack.enter_async_context(connect(address, auth_key=auth_key))
-            only = tuple(names) if len(names) == 1 else ()  # more names might not fit into the query
-            sent = agent.query(query, payload, within=within, nodes=only, tags=BALANCERS)
+            node_filter = tuple(names) if len(names) == 1 else ()  # more names might not fit into the query
+            sent = agent.query(query, payload, within=within, nodes=node_filter, tags=BALANCERS)
             records = await stack.enter_async_context(sent)
             async for record in records:
                 if isinstance(record, QueryAnswer) and record.sender in names:
                     responses.setdefault(record.sender, record.payload)
                 if len(responses) == len(names):
-                    task = asyncio.create_task(_read_to_end(records, stack.pop_all(), within))
-                    _ending_queries.add(task)
-                    task.add_done_callback(_ending_queries.discard)
+                    _finish_in_background(records, stack.pop_all(), within)
                     break
     return responses
 
 
 _ending_queries: Final[set[asyncio.Task[None]]] = set()
+"""The event loop keeps only weak references to its tasks."""
+
+
+def _finish_in_background(records: AsyncIterable[object], connection: contextlib.AsyncExitStack, within: float) -> None:
+    task = asyncio.create_task(_read_to_end(records, connection, within))
+    _ending_queries.add(task)
+    task.add_done_callback(_ending_queries.discard)
 
 
 async def _read_to_end(records: AsyncIterable[object], connection: contextlib.AsyncExitStack, within: float) -> None:
@@ -186,26 +198,34 @@ async def _read_to_end(records: AsyncIterable[object], connection: contextlib.As
                 pass
 
 
-WITHIN_S: Final = 10.0
+ROUND_TRIPS_WITHIN_S: Final = 10.0
 
 
 async def round_trips(address: tuple[str, int], auth_key: str | None, names: Iterable[str]) -> Mapping[str, float]:
-    """Return the times in seconds from the agent whose RPC is at `address`, without members that it has not probed.
+    """Return the round-trip times in seconds from the agent to these members, as its network coordinates estimate them.
 
-    An agent with `disable_coordinates` knows none.
+    Members that the agent has not probed are left out. An agent with `disable_coordinates` knows none.
     """
-    found = dict[str, float]()
     try:
         with serf_errors():
             async with (
-                asyncio.timeout(WITHIN_S),
+                asyncio.timeout(ROUND_TRIPS_WITHIN_S),
                 connect(address, auth_key=auth_key, deadlines=CALLER_DECIDES) as agent,
             ):
-                here = await agent.get_coordinate((await agent.stats()).agent)
-                for name in names if here else ():
-                    if here and (there := await agent.get_coordinate(name)):
-                        with suppress(ValueError):  # a member may claim any coordinate, also one of other dimensions
-                            found[name] = here.distance_to(there)
+                distances = await _distances(agent, names)
     except TimeoutError:
-        raise SerfUnreachable(f"no response to `get-coordinate` within {WITHIN_S:g} s") from None
-    return {name: time for name, time in found.items() if math.isfinite(time)}
+        raise SerfUnreachable(f"no response to `get-coordinate` within {ROUND_TRIPS_WITHIN_S:g} s") from None
+    return {name: seconds for name, seconds in distances.items() if math.isfinite(seconds)}
+
+
+async def _distances(agent: Agent, names: Iterable[str]) -> dict[str, float]:
+    own_name = (await agent.stats()).agent
+    here = await agent.get_coordinate(own_name)
+    if not here:
+        return {}
+    distances = {}
+    for name in names:
+        if there := await agent.get_coordinate(name):
+            with suppress(ValueError):  # a member may claim any coordinate, also one of other dimensions
+                distances[name] = here.distance_to(there)
+    return distances

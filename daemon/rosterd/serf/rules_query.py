@@ -1,4 +1,4 @@
-"""The Serf query `rosterd-rules`: the digest of each service's rules, which is sent only when balancers differ in them.
+"""The Serf query for the digest of each service's rules. It is sent only when the rules of balancers differ.
 
 A response has room for about 30 services, so they come in pages, in the order of their names. The payload is the last
 name of the page before. Balancers before 0.4.0 do not respond, and are not asked.
@@ -32,6 +32,7 @@ class RuleList:
     is_cut: bool = False
 
     def covers(self, service: str) -> bool:
+        """Return whether the list would have this service, if the service has rules."""
         return not self.is_cut or service <= max(self.digests, default="")
 
 
@@ -39,8 +40,10 @@ UNKNOWN: Final = RuleList({}, is_cut=True)
 
 
 def page_of(digests: Mapping[str, str], payload: bytes) -> bytes:
-    after = payload.decode("ascii", "replace")
-    return with_digests({}, {service: digest for service, digest in digests.items() if service > after})
+    """Return the response to a query: the digests that follow the name in its payload."""
+    last_name = payload.decode("ascii", "replace")
+    following = {service: digest for service, digest in digests.items() if service > last_name}
+    return with_digests({}, following)
 
 
 async def read_lists(ask: Ask, names: Collection[str]) -> Mapping[str, RuleList]:
@@ -50,8 +53,9 @@ async def read_lists(ask: Ask, names: Collection[str]) -> Mapping[str, RuleList]
     async def read(name: str) -> None:
         while lists[name].is_cut:
             known = lists[name].digests
+            last_name = max(known, default="")
             try:
-                responses = await ask(QUERY, max(known, default="").encode(), (name,), WITHIN_S)
+                responses = await ask(QUERY, last_name.encode(), (name,), WITHIN_S)
                 page = object_in(responses.get(name, b""))
                 lists[name] = RuleList({**known, **digests_in(page)}, is_cut=page.get("c") == 1)
             except (InvalidPayload, SerfError):

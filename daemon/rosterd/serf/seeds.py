@@ -19,6 +19,7 @@ import asyncio
 import math
 import socket
 from collections.abc import Iterable
+from enum import Enum, auto
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
@@ -27,7 +28,7 @@ import structlog
 from rosterd.errors import SerfError
 from rosterd.model import Endpoint, MemberRecord, Snapshot
 from rosterd.model.seed import Seed
-from rosterd.serf.endpoints import endpoint_of, missing, others, text_of
+from rosterd.serf.endpoints import endpoint_of, missing_endpoints, other_alive_members, text_of
 from rosterd.serf.rpc import join
 
 if TYPE_CHECKING:
@@ -37,10 +38,18 @@ if TYPE_CHECKING:
 log = structlog.get_logger(__name__)
 
 
-AT_ONCE: Final = 4
-"""Maximum number of concurrent joins: one dead seed must not delay the others, and a hundred joins would be a burst."""
+MAX_CONCURRENT_JOINS: Final = 4
+"""One dead seed must not delay the others, and a hundred joins would be a burst."""
 
 SNAPSHOT_POLL_S: Final = 0.1
+
+
+class _Outcome(Enum):
+    JOINED = auto()
+    FAILED_ONCE = auto()
+    """Not logged: nodes start in any order, so one failure is usual."""
+    FAILED = auto()
+    UNRESOLVED = auto()
 
 
 class SeedJoiner:
@@ -65,10 +74,11 @@ class SeedJoiner:
         self._interval = interval
         self._join_timeout = join_timeout
         self._latest = latest
-        self._said: dict[str, str] = {}
+        self._outcomes: dict[str, _Outcome] = {}
+        """The last outcome for each seed and endpoint, so that only a change is logged."""
 
     async def run(self) -> None:
-        """Search until cancelled; return at once if there are no seeds. A failure is logged and retried."""
+        """Run until cancelled; return at once if there are no seeds. A failure is logged and retried."""
         while self._seeds:
             if self._latest() is None:
                 await asyncio.sleep(min(SNAPSHOT_POLL_S, self._interval))
@@ -77,21 +87,25 @@ class SeedJoiner:
             await asyncio.sleep(self._interval)
 
     async def _join_missing(self) -> None:
-        at_once, begun = asyncio.Semaphore(AT_ONCE), set[Endpoint]()
+        """Resolve all seeds, and join the missing endpoints of each as soon as it is resolved."""
+        join_slots = asyncio.Semaphore(MAX_CONCURRENT_JOINS)
+        handled: set[Endpoint] = set()  # several seeds may resolve to one endpoint
         async with asyncio.TaskGroup() as group:
             lookups = [group.create_task(self._resolve(seed)) for seed in self._seeds]
-            for resolved in asyncio.as_completed(lookups):
-                endpoints = [endpoint for endpoint in dict.fromkeys(await resolved) if endpoint not in begun]
-                begun.update(endpoints)
-                absent = self._missing(endpoints)
-                for endpoint in set(endpoints) - set(absent):
-                    self._said.pop(text_of(endpoint), None)  # log it again if it goes missing later
-                for endpoint in absent:
-                    group.create_task(self._join_if_missing(endpoint, at_once))
+            for lookup in asyncio.as_completed(lookups):
+                resolved = await lookup
+                endpoints = [endpoint for endpoint in dict.fromkeys(resolved) if endpoint not in handled]
+                handled.update(endpoints)
+                missing = self._missing(endpoints)
+                for endpoint in endpoints:
+                    if endpoint in missing:
+                        group.create_task(self._join_if_missing(endpoint, join_slots))
+                    else:
+                        self._outcomes.pop(text_of(endpoint), None)  # log it again if it goes missing later
 
     def _missing(self, wanted: Iterable[Endpoint]) -> tuple[Endpoint, ...]:
         snapshot = self._latest()
-        return () if snapshot is None else missing(wanted, snapshot)
+        return () if snapshot is None else missing_endpoints(wanted, snapshot)
 
     async def _resolve(self, seed: Seed) -> tuple[Endpoint, ...]:
         if seed.address is not None:
@@ -101,17 +115,18 @@ class SeedJoiner:
             async with asyncio.timeout(self._join_timeout):
                 found = await loop.getaddrinfo(seed.host, seed.port, type=socket.SOCK_STREAM)
         except TimeoutError:
-            self._say_unresolved(seed, f"no response within {self._join_timeout:g} s")
+            self._log_unresolved(seed, f"no response within {self._join_timeout:g} s")
             return ()
         except (OSError, UnicodeError) as error:  # a label that is too long is a UnicodeError
-            self._say_unresolved(seed, str(error))
+            self._log_unresolved(seed, str(error))
             return ()
-        self._said.pop(str(seed), None)
-        # A scope such as %eth0 has a meaning on this machine only.
-        return tuple((ip_address(str(where[0]).partition("%")[0]), seed.port) for *_, where in found)
+        self._outcomes.pop(str(seed), None)
+        hosts = [str(socket_address[0]) for *_, socket_address in found]
+        without_scope = [host.partition("%")[0] for host in hosts]  # %eth0 has a meaning on this machine only
+        return tuple((ip_address(host), seed.port) for host in without_scope)
 
-    async def _join_if_missing(self, endpoint: Endpoint, at_once: asyncio.Semaphore) -> None:
-        async with at_once:
+    async def _join_if_missing(self, endpoint: Endpoint, join_slots: asyncio.Semaphore) -> None:
+        async with join_slots:
             if self._missing((endpoint,)):
                 await self._join(text_of(endpoint))
 
@@ -119,31 +134,33 @@ class SeedJoiner:
         try:
             await join(self._address, self._auth_key, endpoint, self._join_timeout)
         except SerfError as error:
-            if self._said.get(endpoint, "joined") == "joined":  # nodes start in any order, so one failure is usual
-                self._said[endpoint] = "failed once"
-            elif self._is_news(endpoint, "refused"):
+            is_first_failure = self._outcomes.get(endpoint) in (None, _Outcome.JOINED)
+            if is_first_failure:
+                self._record(endpoint, _Outcome.FAILED_ONCE)
+            elif self._record(endpoint, _Outcome.FAILED):
                 log.warning("seed.join_failed", seed=endpoint, reason=str(error))
             return
-        if self._is_news(endpoint, "joined"):
+        if self._record(endpoint, _Outcome.JOINED):
             log.info("seed.joined", seed=endpoint)
 
-    def _say_unresolved(self, seed: Seed, reason: str) -> None:
-        if self._is_news(str(seed), "unresolved"):
+    def _log_unresolved(self, seed: Seed, reason: str) -> None:
+        if self._record(str(seed), _Outcome.UNRESOLVED):
             log.warning("seed.unresolved", seed=str(seed), reason=reason)
 
-    def _is_news(self, name: str, outcome: str) -> bool:
-        before = self._said.get(name)
-        self._said[name] = outcome
+    def _record(self, name: str, outcome: _Outcome) -> bool:
+        """Record an outcome, and return whether it differs from the last one."""
+        before = self._outcomes.get(name)
+        self._outcomes[name] = outcome
         return before != outcome
 
 
-FULL_PACE_MEMBERS: Final = 32
+SMALL_CLUSTER_MEMBERS: Final = 32
 """Up to this many members the interval is that of the settings."""
 
 
 def pause_s(interval: float, members: int) -> float:
     """Return the time until the next sync: the interval, and once more for each doubling above 32 members."""
-    doublings = math.ceil(math.log2(max(members, FULL_PACE_MEMBERS) / FULL_PACE_MEMBERS))
+    doublings = math.ceil(math.log2(max(members, SMALL_CLUSTER_MEMBERS) / SMALL_CLUSTER_MEMBERS))
     return interval * (1 + doublings)
 
 
@@ -172,13 +189,13 @@ class AntiEntropy:
             await asyncio.sleep(pause_s(self._interval, len(self._others())))
             members = self._others()  # as they are now, after the pause
             if members and (endpoint := endpoint_of(self._rng.choice(members))):
-                await self._compare(text_of(endpoint))
+                await self._sync_with(text_of(endpoint))
 
     def _others(self) -> tuple[MemberRecord, ...]:
         snapshot = self._latest()
-        return others(snapshot) if snapshot is not None else ()
+        return other_alive_members(snapshot) if snapshot is not None else ()
 
-    async def _compare(self, endpoint: str) -> None:
+    async def _sync_with(self, endpoint: str) -> None:
         try:
             await join(self._address, self._auth_key, endpoint, self._timeout, is_member=True)
         except SerfError as error:

@@ -77,12 +77,17 @@ def before_swap() -> bytes:
 
 
 def refusal_of(reason: str) -> bytes:
-    """Return the response of a balancer that does not know the use."""
+    """Return the response of a balancer that cannot tell whether the node is idle or back."""
     return json.dumps({"error": _plain(reason)}).encode()
 
 
 def _plain(reason: str) -> str:
+    """Return a reason in printable ASCII, cut so that it takes at most `MAX_REASON` bytes in JSON."""
     text = _NOT_PLAIN.sub("?", reason[:MAX_REASON])
-    while len(text) + text.count('"') + text.count("\\") > MAX_REASON:  # JSON escapes these two
+    while _escaped_length(text) > MAX_REASON:
         text = text[:-1]
     return text
+
+
+def _escaped_length(text: str) -> int:
+    return len(text) + text.count('"') + text.count("\\")

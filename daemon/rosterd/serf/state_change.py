@@ -29,7 +29,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from rosterd.errors import NodeUnknown, SerfError, SerfOutOfStep, SerfUnreachable
 from rosterd.escaping import SHOWN_LENGTH, printable
-from rosterd.model import AdminState, Endpoint
+from rosterd.model import AdminState, Endpoint, MemberRecord
 from rosterd.serf.endpoints import endpoint_of, text_of
 from rosterd.serf.node_names import Node, find, nodes_of
 from rosterd.serf.rpc import CALLER_DECIDES, join, record_of, records_with_containers, serf_errors
@@ -53,12 +53,14 @@ if TYPE_CHECKING:
 QUERY: Final = "rosterd-state"
 OK: Final = b"ok"
 
-OUTDATED: Final = "; its handler is older than this command: install the new state_handler.py there"
+OLD_HANDLER_REMEDY: Final = "; its handler is older than this command: install the new state_handler.py there"
 
-_STATE_ONLY: Final = "the payload is none of"
+_OLD_HANDLER_REFUSAL: Final = "the payload is none of"
 """How the handler of the first release refuses a payload that has more than the state."""
 
-AGAIN_S: Final = 1.5
+_MAX_REASON: Final = 4 * SHOWN_LENGTH
+
+REPEAT_S: Final = 1.5
 """Interval at which a query is repeated: it reaches a node within 0.2 s, or not at all."""
 
 LATE_S: Final = 1.0
@@ -104,24 +106,25 @@ NodeResult: TypeAlias = Shown | ShownBefore | NotShown
 
 
 @dataclass(slots=True)
-class _Asked:
-    """The progress of one node. `outcome` is None until it is known.
-
-    `due` is the time of the next query, or of the next sync once the node has received one. `endpoint` is its
-    gossip address, None before the first member list.
-    """
+class _Target:
+    """The progress of one node."""
 
     node: Node
     due: float
+    """The time of the next query, or of the next sync once the node has received a query."""
     endpoint: Endpoint | None = None
+    """Where the node gossips; None before the first member list."""
     received: bool = False
+    """The node has acknowledged the query, or responded to it."""
     responded: bool = False
-    state_only: bool = False
+    """The node has responded with `OK`."""
+    has_old_handler: bool = False
+    """Its handler is that of the first release, and gets the state without the node's name."""
     outcome: NodeResult | None = None
 
 
 class StateChange:
-    """`lists` returns the hosts' present lists."""
+    """Decides which requests to send, and each node's outcome. `lists` returns the Docker hosts' present lists."""
 
     def __init__(
         self,
@@ -133,23 +136,25 @@ class StateChange:
     ) -> None:
         self._lists = lists
         self._state = state
-        self._began = now
+        self._began_at = now
         self._timeouts = timeouts
         self._deadline = now + timeouts.nodes_s
-        self._asked = {node.name: _Asked(node, now) for node in nodes}
-        for asked in self._asked.values():
-            if asked.node.shows(state, asked.node.services):
-                asked.outcome = ShownBefore(asked.node)
+        self._targets = {node.name: _Target(node, now) for node in nodes}
+        for target in self._targets.values():
+            if target.node.shows(state, target.node.services):
+                target.outcome = ShownBefore(target.node)
         self._acknowledged: set[bytes] = set()
+        """The agents that have acknowledged a query. It tells an unreachable host from one that sets no state."""
         self._members: Sequence[Member] = ()
-        self._read_due = now
+        self._next_read_at = now
         self._reading_since: float | None = None
+        """When the outstanding `members` request was sent; None if there is none."""
 
     # --- public -------------------------------------------------------------------------------------------------
 
     def is_over(self, now: float) -> bool:
         """Return whether the change is over; after the deadline only the reply to the last read is awaited."""
-        return not any(self._open()) or (now >= self._deadline and self._reading_since is None)
+        return not any(self._pending()) or (now >= self._deadline and self._reading_since is None)
 
     def requests(self, now: float) -> list[Request]:
         """Return the requests that are due.
@@ -157,33 +162,34 @@ class StateChange:
         Raises:
             SerfUnreachable: the agent has not answered within its timeout.
         """
-        if now >= self._silent_at():
+        if now >= self._read_deadline():
             raise SerfUnreachable(f"no response to `members` within {self._timeouts.agent_s:g} s")
         if now >= self._deadline:
             return []
-        requests = [self._query(asked, now) for asked in self._unreached() if asked.due <= now]
-        if self._reading_since is None and self._read_due <= now:
+        requests = [self._query(target, now) for target in self._unreached() if target.due <= now]
+        if self._reading_since is None and self._next_read_at <= now:
             self._reading_since = now
             requests.append(rpc.members())
         return requests
 
-    def late(self, now: float) -> list[Endpoint]:
-        """Return where the nodes gossip whose tag is late; a join has the agent compare its table with a node's."""
-        due = [asked for asked in self._open() if asked.received and asked.due <= now < self._deadline]
-        for asked in due:
-            asked.due = now + AGAIN_S
-        return [asked.endpoint for asked in due if asked.endpoint is not None]
+    def due_syncs(self, now: float) -> list[Endpoint]:
+        """Return the endpoints of the nodes whose tag is late, for the agent to sync with, and schedule the next."""
+        due = [target for target in self._pending() if target.received and target.due <= now < self._deadline]
+        for target in due:
+            target.due = now + REPEAT_S
+        return [target.endpoint for target in due if target.endpoint is not None]
 
     def next_timer(self, now: float) -> float:
         """Return when `requests` and `is_over` must be called again, if no message comes before."""
         if self.is_over(now):  # the deadline may have passed since the caller asked
             return now
         if now >= self._deadline:
-            return self._silent_at()
-        read = math.inf if self._reading_since is not None else self._read_due
-        return min([self._deadline, self._silent_at(), read, *(asked.due for asked in self._open())])
+            return self._read_deadline()
+        next_read_at = self._next_read_at if self._reading_since is None else math.inf
+        due_times = [target.due for target in self._pending()]
+        return min(self._deadline, self._read_deadline(), next_read_at, *due_times)
 
-    def take(self, message: Message, now: float) -> None:
+    def receive(self, message: Message, now: float) -> None:
         """Process a message of the agent.
 
         Raises:
@@ -192,120 +198,139 @@ class StateChange:
         match message:
             case QueryAck(sender):
                 self._acknowledged.add(sender)
-                for asked in self._of(sender):
-                    self._note_received(asked, now)
+                for target in self._pending_named(sender):
+                    self._record_receipt(target, now)
             case QueryAnswer(sender, payload):
-                for asked in self._of(sender):
-                    self._note_received(asked, now)
-                    self._take_response(asked, payload, now)
-                self._take_host_response(sender, payload)
+                for target in self._pending_named(sender):
+                    self._record_receipt(target, now)
+                    self._apply_response(target, payload, now)
+                self._apply_host_response(sender, payload)
             case Members():
-                self._take_members(message, now)
+                self._apply_members(message, now)
             case Accepted(Command.QUERY) | QueryEnded():
                 pass
             case _:
                 raise SerfOutOfStep(f"{type(message).__name__}, for which there was no request")
 
     def lose_agent(self, why: str) -> None:
-        """End the wait for all open nodes, because the agent, whose table would show their states, has failed."""
-        for asked in self._open():
-            asked.outcome = NotShown(asked.node, f"{asked.node} may have done it or not: {why}")
+        """End the wait for all pending nodes: the agent, whose table would show their states, has failed."""
+        for target in self._pending():
+            target.outcome = NotShown(target.node, f"{target.node} may have done it or not: {why}")
 
     def outcomes(self) -> tuple[NodeResult, ...]:
         """Return the outcome of each node, in the order in which the nodes were given."""
-        return tuple(asked.outcome or self._not_shown(asked) for asked in self._asked.values())
+        return tuple(target.outcome or self._not_shown(target) for target in self._targets.values())
 
     # --- private ------------------------------------------------------------------------------------------------
 
-    def _silent_at(self) -> float:
+    def _read_deadline(self) -> float:
         return math.inf if self._reading_since is None else self._reading_since + self._timeouts.agent_s
 
-    def _open(self) -> Iterator[_Asked]:
-        return (asked for asked in self._asked.values() if asked.outcome is None)
+    def _pending(self) -> Iterator[_Target]:
+        return (target for target in self._targets.values() if target.outcome is None)
 
-    def _unreached(self) -> Iterator[_Asked]:
-        return (asked for asked in self._open() if not asked.received)
+    def _unreached(self) -> Iterator[_Target]:
+        return (target for target in self._pending() if not target.received)
 
-    def _of(self, sender: bytes) -> Iterator[_Asked]:
-        return (asked for asked in self._open() if asked.node.name.encode() == sender)
+    def _pending_named(self, sender: bytes) -> Iterator[_Target]:
+        return (target for target in self._pending() if target.node.name.encode() == sender)
 
-    def _query(self, asked: _Asked, now: float) -> Request:
-        asked.due = now + AGAIN_S
-        target = "" if asked.state_only else f" {'/'.join((asked.node.name, *asked.node.services))}"
-        payload = f"{self._state.value}{target}".encode()
-        return rpc.query(QUERY, payload, within=self._deadline - now, nodes=[asked.node.host_agent or asked.node.name])
+    def _query(self, target: _Target, now: float) -> Request:
+        target.due = now + REPEAT_S
+        node = target.node
+        payload = self._state.value
+        if not target.has_old_handler:
+            payload += " " + "/".join((node.name, *node.services))
+        agent = node.host_agent or node.name
+        return rpc.query(QUERY, payload.encode(), within=self._deadline - now, nodes=[agent])
 
-    def _note_received(self, asked: _Asked, now: float) -> None:
-        if not asked.received:
-            asked.received, asked.due = True, now + LATE_S
+    def _record_receipt(self, target: _Target, now: float) -> None:
+        if not target.received:
+            target.received = True
+            target.due = now + LATE_S
 
-    def _take_response(self, asked: _Asked, payload: bytes, now: float) -> None:
-        words = printable(payload.strip().removeprefix(b"error: ")[: 4 * SHOWN_LENGTH])
-        is_older = words.startswith(_STATE_ONLY)
-        if payload.strip() == OK:
-            asked.responded = True
-        elif is_older and not asked.node.services:
-            if not asked.state_only:  # else this responses a repetition of the first form
-                asked.state_only, asked.received, asked.due = True, False, now
-        else:
-            remedy = OUTDATED if is_older else ""
-            asked.outcome = NotShown(asked.node, f"{asked.node} refused: {words or 'an empty response'}{remedy}")
+    def _apply_response(self, target: _Target, payload: bytes, now: float) -> None:
+        response = payload.strip()
+        if response == OK:
+            target.responded = True
+            return
+        reason = printable(response.removeprefix(b"error: ")[:_MAX_REASON])
+        is_old_handler = reason.startswith(_OLD_HANDLER_REFUSAL)
+        # With services there is no fallback: the state alone would drain the whole node.
+        if not is_old_handler or target.node.services:
+            remedy = OLD_HANDLER_REMEDY if is_old_handler else ""
+            target.outcome = NotShown(target.node, f"{target.node} refused: {reason or 'an empty response'}{remedy}")
+        elif not target.has_old_handler:  # a further refusal is for a repetition of the first query
+            target.has_old_handler = True
+            target.received = False
+            target.due = now
 
-    def _take_host_response(self, sender: bytes, payload: bytes) -> None:
-        for asked in self._open():
-            prefix = f"error: {asked.node.name}: ".encode()
-            if asked.node.host_agent.encode() == sender and payload.startswith(prefix):
-                words = printable(payload.removeprefix(prefix).strip()[: 4 * SHOWN_LENGTH])
-                asked.outcome = NotShown(asked.node, f"the host of {asked.node} refused: {words}")
+    def _apply_host_response(self, sender: bytes, payload: bytes) -> None:
+        for target in self._pending():
+            prefix = f"error: {target.node.name}: ".encode()
+            if target.node.host_agent.encode() == sender and payload.startswith(prefix):
+                reason = printable(payload.removeprefix(prefix).strip()[:_MAX_REASON])
+                target.outcome = NotShown(target.node, f"the host of {target.node} refused: {reason}")
 
-    def _take_members(self, members: Members, now: float) -> None:
-        began = now if self._reading_since is None else self._reading_since
-        self._reading_since = None
-        self._read_due = now + min(max(READ_INTERVAL_S, now - began), MAX_READ_INTERVAL_S)
+    def _apply_members(self, members: Members, now: float) -> None:
+        """End the wait for each node that has the state now, or is no longer alive."""
+        self._schedule_next_read(now)
         self._members = members.records
-        names = {asked.node.name.encode() for asked in self._open()}
-        if any(asked.node.host_agent for asked in self._open()):
-            meant = [each for each in records_with_containers(members.records, self._lists()) if each.name in names]
-        else:
-            meant = [record_of(row) for row in members.records if row.raw_name in names]
-        present = {node.name: node for node in nodes_of(meant)}
-        endpoints = {record.name.decode(): endpoint_of(record) for record in meant}
-        for asked in self._open():
-            node, asked.endpoint = present.get(asked.node.name), endpoints.get(asked.node.name)
+        records = self._pending_records(members.records)
+        listed = {node.name: node for node in nodes_of(records)}
+        endpoints = {record.name.decode(): endpoint_of(record) for record in records}
+        for target in self._pending():
+            target.endpoint = endpoints.get(target.node.name)
+            node = listed.get(target.node.name)
             if node is None or not node.is_alive:
                 status = "no longer listed" if node is None else node.status
-                asked.outcome = NotShown(asked.node, f"{asked.node} is {status} meanwhile")
-            elif node.shows(self._state, asked.node.services):
-                asked.outcome = Shown(asked.node, now - self._began)
+                target.outcome = NotShown(target.node, f"{target.node} is {status} meanwhile")
+            elif node.shows(self._state, target.node.services):
+                target.outcome = Shown(target.node, now - self._began_at)
 
-    def _not_shown(self, asked: _Asked) -> NotShown:
+    def _schedule_next_read(self, now: float) -> None:
+        """Pause for as long as the last read took, so that a large cluster's agent is busy at most half of the time."""
+        took_s = 0.0 if self._reading_since is None else now - self._reading_since
+        self._reading_since = None
+        self._next_read_at = now + min(max(READ_INTERVAL_S, took_s), MAX_READ_INTERVAL_S)
+
+    def _pending_records(self, members: Sequence[Member]) -> list[MemberRecord]:
+        """Return the records of the pending nodes. Only a container needs all members converted, and the lists read."""
+        names = {target.node.name.encode() for target in self._pending()}
+        if any(target.node.host_agent for target in self._pending()):
+            return [record for record in records_with_containers(members, self._lists()) if record.name in names]
+        return [record_of(member) for member in members if member.raw_name in names]
+
+    def _not_shown(self, target: _Target) -> NotShown:
+        """Return the outcome of a node that is still pending at the deadline, with the last step that it reached."""
         within = f"within {self._timeouts.nodes_s:g} s"
-        host = asked.node.host_agent
+        host = target.node.host_agent
         if host and host.encode() not in self._acknowledged:
             why = f"is on a host that did not acknowledge the query {within}: {self._udp_remedy(host)}"
         elif host:
             why = f"does not have the state in its host's list {within}: check the host's agent, and the daemon here"
-        elif asked.responded:
-            tag = asked.node.tags[0]
+        elif target.responded:
+            tag = target.node.tags[0]
             why = f"says that it is done, but its tag `{tag}` is not seen here {within}: compare `{advice.MEMBERS}`"
-        elif asked.received:
+        elif target.received:
             why = f"received the query but did not respond {within}: its agent has no handler for {QUERY}, or it failed"
-            why += _local_remedy(self._state, asked.node)
+            why += _local_remedy(self._state, target.node)
         else:
-            why = f"did not acknowledge the query {within}: {self._udp_remedy(asked.node.name)}"
-        return NotShown(asked.node, f"{asked.node} {why}")
+            why = f"did not acknowledge the query {within}: {self._udp_remedy(target.node.name)}"
+        return NotShown(target.node, f"{target.node} {why}")
 
     def _udp_remedy(self, agent: str) -> str:
         """Return what to check for an agent that gets no query. TCP alone keeps it alive in the member list."""
-        ports = (f"UDP port {each.port} of {each.address}" for each in self._members if each.raw_name == agent.encode())
+        member = next((each for each in self._members if each.raw_name == agent.encode()), None)
+        port = "its gossip port" if member is None else f"UDP port {member.port} of {member.address}"
         return (
-            f"queries travel by UDP, so unless it has just stopped, open {next(ports, 'its gossip port')} "
+            f"queries travel by UDP, so unless it has just stopped, open {port} "
             "and this machine's gossip port in each firewall between them"
         )
 
 
 def _local_remedy(state: AdminState, node: Node) -> str:
-    """Return a clause with the command that needs no handler; empty for `ready`, which has to end a tag."""
+    """Return a clause with the command that needs no handler; empty for `ready`, since `--local` removes no tag."""
     match state:
         case AdminState.DRAIN:
             return f"; on one balancer alone: `{advice.rosterd('drain', '--local', node.path)}`"
@@ -337,14 +362,16 @@ async def change_state(
     async with AsyncExitStack() as stack:
         try:
             deadline = loop.time() + timeouts.agent_s
-            agent = await stack.enter_async_context(_reached(address, auth_key, deadline))
-            nodes = find(await _nodes(agent, deadline, lists_file), names)
+            agent = await stack.enter_async_context(_connected(address, auth_key, deadline))
+            all_nodes = await _read_nodes(agent, deadline, lists_file)
+            nodes = find(all_nodes, names)
             if state is AdminState.READY:
                 _refuse_nodes_that_are_out(nodes)
         except SerfError as error:
             raise type(error)(f"{agent_at(address)}: {error}") from error
         change = StateChange(nodes, state, loop.time(), timeouts, partial(read_lists, lists_file))
-        inbox = await stack.enter_async_context(_inbox(agent, partial(_compare, address, auth_key, timeouts.agent_s)))
+        inbox = _Inbox(agent, sync=partial(_sync, address, auth_key, timeouts.agent_s))
+        stack.push_async_callback(inbox.close)
         try:
             await _carry_out(change, inbox)
         except SerfError as error:
@@ -352,7 +379,7 @@ async def change_state(
     return change.outcomes()
 
 
-async def _compare(address: tuple[str, int], auth_key: str | None, within: float, endpoint: Endpoint) -> None:
+async def _sync(address: tuple[str, int], auth_key: str | None, within: float, endpoint: Endpoint) -> None:
     """Sync the agent's member list with a node's. A failure is harmless: gossip and anti-entropy continue."""
     with suppress(SerfError):
         await join(address, auth_key, text_of(endpoint), within, is_member=True)
@@ -360,21 +387,22 @@ async def _compare(address: tuple[str, int], auth_key: str | None, within: float
 
 def _refuse_nodes_that_are_out(nodes: Sequence[Node]) -> None:
     """Raise NodeUnknown for a node that is to be ready in a service, while it is out of all services."""
-    if lines := [
+    problems = [
         f"{node} stays out, since the tag `state` takes the whole node out: "
         f"run `{advice.rosterd('ready', node.node)}` first"
         for node in nodes
-        if node.services and not node.shows(AdminState.READY, ())
-    ]:
-        raise NodeUnknown("\n".join(lines))
+        if node.services and not node.shows(AdminState.READY, services=())
+    ]
+    if problems:
+        raise NodeUnknown("\n".join(problems))
 
 
 @asynccontextmanager
-async def _reached(address: tuple[str, int], auth_key: str | None, deadline: float) -> AsyncIterator[Agent]:
+async def _connected(address: tuple[str, int], auth_key: str | None, deadline: float) -> AsyncIterator[Agent]:
     """Connect to the agent by the deadline; the error of a failure names the setting to check."""
     async with AsyncExitStack() as stack:
         try:
-            with _response_by(deadline):
+            with _converted_errors(deadline):
                 async with asyncio.timeout_at(deadline):
                     agent = await stack.enter_async_context(
                         connect(address, auth_key=auth_key, deadlines=CALLER_DECIDES)
@@ -384,14 +412,14 @@ async def _reached(address: tuple[str, int], auth_key: str | None, deadline: flo
         yield agent
 
 
-async def _nodes(agent: Agent, deadline: float, lists_file: Path | None) -> tuple[Node, ...]:
-    with _response_by(deadline):
+async def _read_nodes(agent: Agent, deadline: float, lists_file: Path | None) -> tuple[Node, ...]:
+    with _converted_errors(deadline):
         async with asyncio.timeout_at(deadline):
             return nodes_of(records_with_containers(await agent.members(), read_lists(lists_file)))
 
 
 @contextmanager
-def _response_by(deadline: float) -> Iterator[None]:
+def _converted_errors(deadline: float) -> Iterator[None]:
     """Convert errors of the client, and a deadline that expires in this context, to errors of rosterd."""
     within_s = deadline - asyncio.get_running_loop().time()
     try:
@@ -404,12 +432,12 @@ def _response_by(deadline: float) -> Iterator[None]:
 class _Inbox:
     """The replies to the requests of a state change, in the order of their arrival.
 
-    `compare` has the agent compare its member table with that of a node.
+    `sync` has the agent sync its member list with that of a node.
     """
 
-    def __init__(self, agent: Agent, compare: Callable[[Endpoint], Coroutine[None, None, None]]) -> None:
+    def __init__(self, agent: Agent, sync: Callable[[Endpoint], Coroutine[None, None, None]]) -> None:
         self._agent = agent
-        self._compare = compare
+        self._sync = sync
         self._arrived: asyncio.Queue[Message | SerfRpcError] = asyncio.Queue()
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -417,9 +445,9 @@ class _Inbox:
         """Send a request; `message` returns its replies."""
         self._start(self._collect(request))
 
-    def compare(self, endpoint: Endpoint) -> None:
-        """Have the agent compare tables; the next read of its table shows the result."""
-        self._start(self._compare(endpoint))
+    def sync(self, endpoint: Endpoint) -> None:
+        """Start a sync with a node. It has no reply: the next read of the member list shows the result."""
+        self._start(self._sync(endpoint))
 
     async def message(self) -> Message:
         """Return the next message. A cancelled call loses no message."""
@@ -451,25 +479,17 @@ class _Inbox:
             self._arrived.put_nowait(error)
 
 
-@asynccontextmanager
-async def _inbox(agent: Agent, compare: Callable[[Endpoint], Coroutine[None, None, None]]) -> AsyncIterator[_Inbox]:
-    inbox = _Inbox(agent, compare)
-    try:
-        yield inbox
-    finally:
-        await inbox.close()
-
-
 async def _carry_out(change: StateChange, inbox: _Inbox) -> None:
+    """Send the requests that are due, and pass on the replies, until the change is over."""
     loop = asyncio.get_running_loop()
     while not change.is_over(loop.time()):
         for request in change.requests(loop.time()):
             inbox.send(request)
-        for endpoint in change.late(loop.time()):
-            inbox.compare(endpoint)
+        for endpoint in change.due_syncs(loop.time()):
+            inbox.sync(endpoint)
         try:
             async with asyncio.timeout_at(change.next_timer(loop.time())):
                 message = await inbox.message()
         except TimeoutError:
             continue
-        change.take(message, loop.time())
+        change.receive(message, loop.time())

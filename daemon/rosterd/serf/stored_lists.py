@@ -43,8 +43,11 @@ def read_retired(path: Path) -> tuple[str, ...]:
 
 
 def _host_list(stored: Mapping[str, Any]) -> HostList:
-    running, departed = _listing(stored["running"]), _listing(stored["departed"])
-    return HostList(running, departed, superseded_by=parse_admission(stored.get("superseded_by")))
+    return HostList(
+        running=_listing(stored["running"]),
+        departed=_listing(stored["departed"]),
+        superseded_by=parse_admission(stored.get("superseded_by")),
+    )
 
 
 def _listing(stored: Listing) -> Listing:
@@ -52,18 +55,21 @@ def _listing(stored: Listing) -> Listing:
 
 
 def _version_of(path: Path) -> int:
+    """Return the version of the stored file. One that is absent or damaged counts as ours, and may be replaced."""
     try:
-        return int(json.loads(read_regular(path, MAX_BYTES))["version"])
+        stored = json.loads(read_regular(path, MAX_BYTES))
+        return int(stored["version"])
     except (OSError, *OF_DAMAGE):
         return VERSION
 
 
 def write_lists(path: Path, lists: Mapping[str, HostList], retired: Sequence[str] = ()) -> None:
-    """Raises OSError, also in place of replacing a newer release's file. A damaged file is of no use, and goes."""
+    """Replace the file. Raises OSError if that fails, or if a newer release has written the file."""
     if (version := _version_of(path)) > VERSION:
         raise OSError(f"{path} {compat.version_error(version, VERSION)}, or remove the file")
     hosts = {
         key: {"running": each.running, "departed": each.departed, "superseded_by": each.superseded_by}
         for key, each in lists.items()
     }
-    replace_file(path, json.dumps({"version": VERSION, "hosts": hosts, "retired": retired}).encode())
+    stored = {"version": VERSION, "hosts": hosts, "retired": retired}
+    replace_file(path, json.dumps(stored).encode())

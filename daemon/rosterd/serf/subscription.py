@@ -1,12 +1,12 @@
-"""The subscription to the local Serf agent: the asyncio binding of `serf_rpc.session`.
+"""The subscription to the local Serf agent: runs a `serf_rpc.session.Session` over an asyncio connection.
 
 `Subscription` owns the connection and its retries, `Session` the protocol. There is one connection at a time, with
 one reader and one timer. The listener is called in the event loop, in order, and must not block; an exception from
 it ends `run`.
 
 The agent's log lines are the first sign of a join or leave, so each is normally read at once. But members control
-how many lines there are, so above `LINES_PER_S` the socket is read only once per `REST_S`. The kernel buffers them
-meanwhile; the agent would drop lines that are more than 512 behind.
+how many lines there are, so above `LINES_PER_S` the socket is read only once per `READ_PAUSE_S`. The kernel buffers
+them meanwhile; the agent would drop lines that are more than 512 behind.
 """
 
 from __future__ import annotations
@@ -33,28 +33,27 @@ if TYPE_CHECKING:
 LINES_PER_S: Final = 200.0
 """Ten joins a second cause about a hundred lines."""
 
-MAX_LINES: Final = 100.0
-"""The burst size."""
+BURST_LINES: Final = 100.0
 
-REST_S: Final = 0.02
+READ_PAUSE_S: Final = 0.02
 
 
-class LinePace:
+class LineRateLimit:
     """A token bucket for log lines. `now` is monotonic seconds."""
 
     def __init__(self) -> None:
-        self._left = MAX_LINES
-        self._at = 0.0
+        self._tokens = BURST_LINES
+        self._refilled_at = 0.0
 
-    def is_storm(self, lines: int, now: float) -> bool:
+    def is_exceeded_by(self, lines: int, now: float) -> bool:
         """Count lines, and return whether the rate is exceeded."""
-        refilled = min(MAX_LINES, self._left + (now - self._at) * LINES_PER_S)
-        self._at = now
-        self._left = max(-MAX_LINES, refilled - lines)
-        return self._left < 0.0
+        refilled = min(BURST_LINES, self._tokens + (now - self._refilled_at) * LINES_PER_S)
+        self._refilled_at = now
+        self._tokens = max(-BURST_LINES, refilled - lines)  # the debt is bounded, so pauses end soon after a flood
+        return self._tokens < 0.0
 
 
-MAX_PIECE: Final = 64 * 1024
+MAX_READ_BYTES: Final = 64 * 1024
 """Bytes that are read at once. A table of 10,000 members has 1.6 MB, and takes a tenth of a second to decode."""
 
 
@@ -62,10 +61,9 @@ MAX_PIECE: Final = 64 * 1024
 class SerfTiming:
     """The intervals and timeouts of the subscription, in seconds.
 
-    `poll_interval` and `members_interval` are those of `serf_rpc.rhythm.Rhythm`: a changed member is seen when its log
-    line arrives, and they are for lines that are lost. `request_timeout` is the timeout of a connection
-    and of each reply; `join_timeout` is that of a join, which ends only when each address has responded or
-    failed.
+    A changed member is normally seen when its log line arrives. `poll_interval` and `members_interval`, which
+    `serf_rpc.rhythm.Rhythm` explains, catch the changes whose lines are lost. `request_timeout` applies to connecting
+    and to each reply. `join_timeout` applies to a join, which ends only when each address has responded or failed.
     """
 
     request_timeout: float = 3.0
@@ -110,7 +108,7 @@ def agent_at(address: tuple[str, int]) -> str:
 
 
 class Subscription:
-    """Follows one agent through its restarts.
+    """Stays subscribed to one agent, across its restarts.
 
     `address` is the host and port of its RPC, `auth_key` its `rpc_auth`, None if it has none.
     """
@@ -130,8 +128,8 @@ class Subscription:
         self._listener = listener
         self._rng = rng
         self._snapshots = Snapshots()
-        self._ever_live = False
-        self._waits = self._new_waits()
+        self._was_ever_live = False
+        self._retry_delays = self._new_retry_delays()
 
     async def run(self) -> None:
         """Listen until cancelled, and reconnect whenever the session breaks.
@@ -141,36 +139,37 @@ class Subscription:
                 success the listener gets this error like any other loss, and the subscription tries again.
         """
         while True:
-            error = await self._converse()
-            if is_fatal_at_start(error) and not self._ever_live:
+            error = await self._run_session()
+            if is_fatal_at_start(error) and not self._was_ever_live:
                 raise error
             self._listener.agent_lost(error)
-            await asyncio.sleep(next(self._waits))
+            await asyncio.sleep(next(self._retry_delays))
 
-    async def _converse(self) -> SerfError:
+    async def _run_session(self) -> SerfError:
         """Run one session and return the error that ended it, with the agent's address in its text."""
         agent = agent_at(self._address)
         try:
             await self._connect_and_listen()
         except SerfRpcError as error:
-            known = serf_error(error)
-            return type(known)(f"{agent}: {known}")
+            converted = serf_error(error)
+            return type(converted)(f"{agent}: {converted}")
         return SerfUnreachable(f"{agent}: closed the connection")
 
     async def _connect_and_listen(self) -> None:
         loop = asyncio.get_running_loop()
-        binding = _Binding(Session(self._auth_key, self._timing.rhythm), self._deliver, loop)
+        session = Session(self._auth_key, self._timing.rhythm)
+        protocol = _SessionProtocol(session, self._deliver, loop)
         try:
             async with asyncio.timeout(self._timing.request_timeout):
-                await loop.create_connection(lambda: binding, *self._address)
+                await loop.create_connection(lambda: protocol, *self._address)
         except TimeoutError:
             raise AgentUnreachable(f"no connection within {self._timing.request_timeout:g} s") from None
         except OSError as error:
             raise AgentUnreachable(reason_of(error)) from error
         try:
-            reason = await binding.ended
+            reason = await protocol.ended
         finally:
-            binding.abort()
+            protocol.abort()
         if reason is not None:
             raise reason
 
@@ -181,19 +180,19 @@ class Subscription:
             case JoinBegun():
                 self._listener.agent_joins()
             case BecameLive():
-                self._ever_live = True
-                self._waits = self._new_waits()
+                self._was_ever_live = True
+                self._retry_delays = self._new_retry_delays()
                 self._listener.agent_reached()
 
-    def _new_waits(self) -> Iterator[float]:
+    def _new_retry_delays(self) -> Iterator[float]:
         return backoff(self._timing.backoff_first, self._timing.backoff_max, self._rng.random)
 
 
-class _Binding(asyncio.BufferedProtocol):
-    """Carries bytes and time between one socket and one session. `ended` gets the error, None for a plain close.
+class _SessionProtocol(asyncio.BufferedProtocol):
+    """Connects one session to its socket and its timer. `ended` gets the error, None for a plain close.
 
     Unsent data is bounded because the session has at most two requests in flight; unread data is bounded by the kernel,
-    because each piece is decoded before the next is read. Between two pieces the event loop does what else is due.
+    because each chunk is decoded before the next is read. Between two chunks the event loop does what else is due.
     """
 
     def __init__(
@@ -205,13 +204,13 @@ class _Binding(asyncio.BufferedProtocol):
         self._loop = loop
         self._transport: asyncio.Transport | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._pace = LinePace()
-        self._buffer = bytearray(MAX_PIECE)
+        self._line_limit = LineRateLimit()
+        self._buffer = bytearray(MAX_READ_BYTES)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
         self._session.open(self._loop.time())
-        self._send()
+        self._flush_and_set_timer()
 
     def get_buffer(self, _size_hint: int) -> bytearray:
         return self._buffer
@@ -220,24 +219,26 @@ class _Binding(asyncio.BufferedProtocol):
         self.data_received(bytes(memoryview(self._buffer)[:nbytes]))
 
     def data_received(self, data: bytes) -> None:
-        now, lines = self._loop.time(), self._session.lines
+        now = self._loop.time()
+        lines_before = self._session.lines
         try:
             events = self._session.receive(data, now)
         except SerfRpcError as error:
             self._end(error)
             return
-        self._send()
+        self._flush_and_set_timer()
         for event in events:
             self._deliver(event)
-        if self._session.can_wait and self._pace.is_storm(self._session.lines - lines, now):
-            self._rest()
+        new_lines = self._session.lines - lines_before
+        if self._session.can_wait and self._line_limit.is_exceeded_by(new_lines, now):
+            self._pause_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
         """End the session; `exc` is the system's error, or an unexpected error of the listener."""
         match exc:
             case OSError():
                 self._end(AgentUnreachable(reason_of(exc)))
-            case MemoryError():  # for a piece, or for the session's table
+            case MemoryError():  # for a chunk, or for the session's table
                 self._end(OutOfStep("out of memory while reading its reply"))
             case _:
                 self._end(exc)
@@ -246,26 +247,26 @@ class _Binding(asyncio.BufferedProtocol):
         """Drop the connection at once; safe at any time."""
         self._end(None)
 
-    def _rest(self) -> None:
+    def _pause_reading(self) -> None:
         if self._transport is not None:
             self._transport.pause_reading()
-            self._loop.call_later(REST_S, self._transport.resume_reading)
+            self._loop.call_later(READ_PAUSE_S, self._transport.resume_reading)
 
-    def _tick(self) -> None:
+    def _on_timer(self) -> None:
         try:
             self._session.timer(self._loop.time())
         except SerfRpcError as error:
             self._end(error)
             return
-        self._send()
+        self._flush_and_set_timer()
 
-    def _send(self) -> None:
+    def _flush_and_set_timer(self) -> None:
         data = self._session.data_to_send()
         if data and self._transport is not None:
             self._transport.write(data)
         if self._timer is not None:
             self._timer.cancel()
-        self._timer = self._loop.call_at(self._session.next_timer(), self._tick)
+        self._timer = self._loop.call_at(self._session.next_timer(), self._on_timer)
 
     def _end(self, error: Exception | None) -> None:
         if self._timer is not None:

@@ -1,4 +1,4 @@
-"""The Serf query `rosterd-watch`, which asks each balancer how some nodes do beside the others, and its format.
+"""The Serf query `rosterd-watch`, which asks each balancer for the errors of some nodes and of the others.
 
 The payload is `ID NODE[/SERVICE]...`. A balancer begins to count at the first query with an ID, and forgets an ID that
 is not asked for any more. Nodes that do not fit into one query follow in others with the same ID.
@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import starmap
 from typing import Final, NamedTuple
 
 from rosterd.escaping import printable
@@ -45,6 +46,7 @@ class Counted(NamedTuple):
 
 
 def payloads_for(watch_id: str, nodes: Sequence[str]) -> Iterator[bytes]:
+    """Yield as many payloads as the nodes need."""
     payload = watch_id
     for node in nodes:
         if len(payload) + len(node) >= MAX_PAYLOAD:
@@ -57,21 +59,22 @@ def payloads_for(watch_id: str, nodes: Sequence[str]) -> Iterator[bytes]:
 def asked_in(payload: bytes) -> tuple[str, Sequence[str]]:
     """Return the ID and the nodes of a query. Raises InvalidPayload."""
     watch_id, *nodes = payload.decode("ascii", "replace").split(" ")
-    if not nodes or not all(NAME.fullmatch(name) for path in (watch_id, *nodes) for name in path.split("/")):
+    names = (name for path in (watch_id, *nodes) for name in path.split("/"))
+    if not nodes or not all(NAME.fullmatch(name) for name in names):
         raise InvalidPayload("the payload names no node")
     return watch_id, nodes
 
 
 def answer_of(counted: Counted) -> bytes:
     services = {name: each._replace(evidence=round(each.evidence, 2)) for name, each in counted.services.items()}
-    answer = json.dumps({"count": counted.count_id, "services": services}, separators=(",", ":")).encode()
-    if len(answer) > MAX_PAYLOAD:
+    response = json.dumps({"count": counted.count_id, "services": services}, separators=(",", ":")).encode()
+    if len(response) > MAX_PAYLOAD:
         return json.dumps({"error": "the nodes have too many services for one response: name NODE/SERVICE"}).encode()
-    return answer
+    return response
 
 
 def counted_in(payload: bytes) -> Counted | str:
-    """Parse a response, which any member can forge. A text says why it has no figures."""
+    """Parse a response, which any member can forge. If it has no figures, return the reason instead."""
     try:
         response = json.loads(payload)
     except (ValueError, RecursionError):
@@ -79,26 +82,21 @@ def counted_in(payload: bytes) -> Counted | str:
     match response:
         case {"error": str(reason)} if reason:
             return printable(reason.encode(errors="replace"))
-        case {"count": str(count_id), "services": dict(services)} if all(map(_is_valid, services.items())):
-            return Counted(count_id, {name: Figures(*row[:8]) for name, row in services.items()})
+        case {"count": str(count_id), "services": dict(rows)} if all(starmap(_is_valid_row, rows.items())):
+            known_columns = len(Figures._fields)
+            return Counted(count_id, {service: Figures(*row[:known_columns]) for service, row in rows.items()})
         case _:
             return "its response is invalid"
 
 
-def _is_valid(service: tuple[str, object]) -> bool:
-    match service:
-        case name, [
-            int(new),
-            int(new_errors),
-            int(old),
-            int(old_errors),
-            int(compared),
-            int() | float() as found,
-            *rest,
-        ]:
-            are_counts = 0 <= new_errors <= new < MAX_NUMBER and 0 <= old_errors <= old < MAX_NUMBER
-            are_refusals = all(isinstance(each, int) and 0 <= each < MAX_NUMBER for each in rest[:2])
-            is_evidence = 0 <= compared <= new and abs(found) < MAX_NUMBER
-            return bool(NAME.fullmatch(name)) and are_counts and are_refusals and is_evidence
+def _is_valid_row(service: str, row: object) -> bool:
+    """Return whether a row has the values of `Figures`. The refusals are optional, and further columns are ignored."""
+    match row:
+        case [int(new), int(new_errors), int(old), int(old_errors), int(compared), int() | float() as evidence, *rest]:
+            refusals = rest[:2]
+            are_counts_valid = 0 <= new_errors <= new < MAX_NUMBER and 0 <= old_errors <= old < MAX_NUMBER
+            are_refusals_valid = all(isinstance(each, int) and 0 <= each < MAX_NUMBER for each in refusals)
+            is_evidence_valid = 0 <= compared <= new and abs(evidence) < MAX_NUMBER
+            return bool(NAME.fullmatch(service)) and are_counts_valid and are_refusals_valid and is_evidence_valid
         case _:
             return False

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from rosterd.members.hosts import HostList, hosts_in, superseded_hosts, with_containers, with_superseded_marked
-from rosterd.members.missing import Dialled, MissingMachines
+from rosterd.members.missing import DialResult, MissingMachines
 from rosterd.model import MemberRecord, Snapshot
 from rosterd.serf.host_lists import KEPT_S
 from rosterd.settings import SerfSettings
@@ -159,14 +159,16 @@ class Balancer(Node):
         if gossip.now < self._search_at:
             return
         self._search_at = gossip.now + SEARCH_INTERVAL_S
-        self.missing.see(Snapshot(_records(agent), 0, agent.name.encode(), encrypted=bool(self.key)), gossip.now)
+        self.missing.update_from(
+            Snapshot(_records(agent), 0, agent.name.encode(), encrypted=bool(self.key)), gossip.now
+        )
         for machine in self.missing.due(gossip.now):
             address = str(machine.endpoint[0])
             if gossip.answering(agent, address) is None:
-                result = Dialled.SILENT
+                result = DialResult.SILENT
             else:
-                result = Dialled.JOINED if gossip.join(agent, address) else Dialled.REFUSED
-            self.missing.note(machine.endpoint, result, gossip.now)
+                result = DialResult.JOINED if gossip.join(agent, address) else DialResult.REFUSED
+            self.missing.record_dial(machine.endpoint, result, gossip.now)
 
     async def follow(self, gossip: Gossip, servers_at: set[str]) -> None:
         """Bring the loop to the present time, and give it the agent's members. `servers_at` answer health checks."""

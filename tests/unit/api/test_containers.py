@@ -113,6 +113,6 @@ def test_retired_container_is_not_kept_even_as_the_last_healthy_server(status):
     old = HostList({"app-r": TAGS | {"registrar.container": "old"}})
     served = report(*cluster(old, RUNNING)).decided.lines
     view = replace(EMPTY, served=served, answering={("nodes", "app-r.web1"): True, ("nodes", "app-r.web2"): False})
-    known = report(*cluster(old.retiring({"old"}), status=status), *cluster(HostList(), RUNNING)[1:], view=view)
+    known = report(*cluster(old.with_retired({"old"}), status=status), *cluster(HostList(), RUNNING)[1:], view=view)
     assert set(known.decided.lines["nodes"]) == {"app-r.web2"}
     assert "`rosterctl deploy`" in explanation(known, "app@web1")["reason"]

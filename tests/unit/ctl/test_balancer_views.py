@@ -57,7 +57,7 @@ CASES = {
     "maintenance": (view(service={"maintenance": True}), "closed"),
     "drained": (tagged("state", "drain"), "closed drained"),
     "drained, and gone": (view(HostList({"app-r": TAGS | {"state": "drain"}}).after({}), "left"), ""),
-    "retired": (view(RUNNING.retiring({ID})), "retired"),
+    "retired": (view(RUNNING.with_retired({ID})), "retired"),
 }
 
 

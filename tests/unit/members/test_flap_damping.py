@@ -96,8 +96,8 @@ def test_larger_penalty_of_name_and_endpoint_counts() -> None:
     history.receives(0.0, record("web-1"))
     (entry,) = history.table.entries.values()
     at_name: Key = ("name", "web-1")
-    at_place: Key = ("place", IPv4Address("10.0.0.1"), None)
-    for more, less in ((at_name, at_place), (at_place, at_name)):
+    at_endpoint: Key = ("endpoint", IPv4Address("10.0.0.1"), None)
+    for more, less in ((at_name, at_endpoint), (at_endpoint, at_name)):
         penalties = {more: Penalty(8.0, 0.0), less: Penalty(4.0, 0.0)}
         damped = DampedMembers(history.table)
         ends = [damped.until({key: penalties[key]}, LIMITS, 0.0)["web-1"] for key in (less, more)]

@@ -12,7 +12,7 @@ from rosterd.members.validation import parse_member
 from rosterd.model import MemberRecord, Quarantined, Snapshot
 from rosterd.policy import PolicyInput, decide
 from rosterd.policy.inputs import Own
-from rosterd.serf.endpoints import others
+from rosterd.serf.endpoints import other_alive_members
 from rosterd.serf.node_names import find, nodes_of
 from rosterd.settings import PolicySettings, ServiceSettings
 from testbed.members import record, table_of
@@ -77,7 +77,7 @@ def test_member_of_serf_cannot_pose_as_a_container() -> None:
 
 
 def test_containers_take_no_part_in_gossip() -> None:
-    assert others(Snapshot(CLUSTER, 0, agent(1).name)) == (agent(2),)
+    assert other_alive_members(Snapshot(CLUSTER, 0, agent(1).name)) == (agent(2),)
 
 
 @pytest.mark.parametrize(

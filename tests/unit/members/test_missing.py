@@ -8,7 +8,7 @@ from rosterd.members.missing import (
     MAX_REMEMBERED,
     REMEMBERED_S,
     SHOWN_S,
-    Dialled,
+    DialResult,
     MissingMachines,
 )
 from rosterd.model import Snapshot
@@ -26,7 +26,7 @@ def after(*lists, missing=None, encrypted=True):
     """Return the memory after the agent has listed these members, one list after the other, at second 0."""
     missing = missing or MissingMachines()
     for records in lists:
-        missing.see(Snapshot((OWN, *records), 0, OWN.name, encrypted), 0.0)
+        missing.update_from(Snapshot((OWN, *records), 0, OWN.name, encrypted), 0.0)
     return missing
 
 
@@ -57,7 +57,7 @@ def test_warning_becomes_a_note_and_ends_while_dialling_goes_on():
     assert [shown(missing, now) for now in (10.0, DAY_S, SHOWN_S)] == [{}, {"web2": False}, {}]
     assert shown(missing, warning_s=0.0) == {"web2": False}
     for now, expected in ((365 * DAY_S, ["web2"]), (REMEMBERED_S, [])):
-        missing.see(Snapshot((OWN, WEB1), 0, OWN.name, encrypted=True), now)
+        missing.update_from(Snapshot((OWN, WEB1), 0, OWN.name, encrypted=True), now)
         assert dialled(missing, now) == expected
 
 
@@ -108,7 +108,7 @@ def test_dialling_backs_off_and_survives_a_clock_that_is_set_back():
     for now in range(100):
         for machine in missing.due(now):
             times.append(now)
-            missing.note(machine.endpoint, Dialled.SILENT, now)
+            missing.record_dial(machine.endpoint, DialResult.SILENT, now)
     assert times[:4] == [0, 5, 15, 35]
     assert times[-1] - times[-2] == LONGEST_PAUSE_S
     assert dialled(missing, -DAY_S) == ["web2"]
@@ -118,8 +118,8 @@ def test_machine_that_answers_and_refuses_is_a_warning_again_for_a_week():
     missing, now = reaped(), 30 * DAY_S
     (endpoint,) = missing.machines
     seen = []
-    for result in (*[Dialled.REFUSED] * 3, Dialled.SILENT):
-        missing.note(endpoint, result, now)
+    for result in (*[DialResult.REFUSED] * 3, DialResult.SILENT):
+        missing.record_dial(endpoint, result, now)
         seen.append((shown(missing, now, warning_s=0.0), shown(missing, now + SHOWN_S)))
     assert seen == [({}, {}), ({}, {}), ({"web2": True}, {"web2": False}), ({}, {})]
 

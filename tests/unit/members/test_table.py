@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, precondition, rule
 
-from rosterd.members.table import EMPTY, Table, advance, advance_some, difference, inherit
+from rosterd.members.table import EMPTY, Table, advance, advance_some, describe_update, inherit
 from rosterd.members.validation import TagRules, names_a_service
 from rosterd.model import Change, Entry, Member, MemberRecord, Quarantined, Status, Transition
 from rosterd.settings import ServiceSettings
@@ -358,7 +358,7 @@ class TestQuarantine:
 
     def test_change_to_quarantine_has_no_list_of_differences(self) -> None:
         """The reason of the quarantine is enough."""
-        assert difference(None, Quarantined("a", "b")) == ""
+        assert describe_update(None, Quarantined("a", "b")) == ""
 
 
 class TestCount:

@@ -1,6 +1,6 @@
 """Rotation of the gossip key: the nodes without the new key, and the key to continue with."""
 
-from rosterd.serf.keys import KeyTable, away, pending_key
+from rosterd.serf.keys import KeyTable, away_nodes, pending_key
 from rosterd.serf.node_names import Node
 
 
@@ -12,7 +12,7 @@ def test_node_is_away_if_none_of_its_members_is_alive() -> None:
         Node("web2-a", "web2", "left", "ready"),
         Node("web2-b", "web2", "failed", "ready"),
     )
-    assert away(nodes) == ("web2",)
+    assert away_nodes(nodes) == ("web2",)
 
 
 def test_rotation_is_complete_if_all_members_have_the_only_key() -> None:

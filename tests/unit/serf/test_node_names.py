@@ -6,7 +6,7 @@ import pytest
 
 from rosterd.errors import NodeUnknown
 from rosterd.model import MemberRecord
-from rosterd.serf.node_names import SHOWN, Node, find, nodes_of
+from rosterd.serf.node_names import MAX_NAMES_SHOWN, Node, find, nodes_of
 
 
 def row(name: str | bytes, status: str = "alive", **tags: str) -> MemberRecord:
@@ -79,7 +79,7 @@ def test_all_unknown_names_are_reported_at_once() -> None:
 def test_long_list_of_nodes_is_cut() -> None:
     """There may be thousands of nodes."""
     reason = refused(["web"], *(row(f"n{number:04}") for number in range(1000)))
-    assert reason.endswith(f"n{SHOWN - 1:04}, and {1000 - SHOWN} more")
+    assert reason.endswith(f"n{MAX_NAMES_SHOWN - 1:04}, and {1000 - MAX_NAMES_SHOWN} more")
 
 
 @pytest.mark.parametrize("name", [b"evil\n  server s9", b"\xff", b"", b"-x", b"a" * 129])

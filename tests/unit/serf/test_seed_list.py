@@ -9,7 +9,7 @@ import pytest
 
 from rosterd.model import MemberRecord, Snapshot
 from rosterd.model.seed import Seed, parse_seed
-from rosterd.serf.endpoints import endpoint_of, missing, others
+from rosterd.serf.endpoints import endpoint_of, missing_endpoints, other_alive_members
 
 ONE = (IPv4Address("10.0.0.1"), 7946)
 TWO = (IPv4Address("10.0.0.2"), 7946)
@@ -73,34 +73,34 @@ def test_text_of_a_seed_is_what_it_was_parsed_from(text: str) -> None:
 def test_seed_is_missing_unless_its_member_is_alive() -> None:
     """A failed, leaving or left member is a reason to join again."""
     snapshot = table((ONE[0].packed, 7946, b"failed"), (TWO[0].packed, 7946, b"alive"), (SIX[0].packed, 7946, b"left"))
-    assert missing([ONE, TWO, SIX], snapshot) == (ONE, SIX)
+    assert missing_endpoints([ONE, TWO, SIX], snapshot) == (ONE, SIX)
 
 
 def test_seed_with_another_gossip_port_is_missing() -> None:
     """Two agents may have the same address."""
-    assert missing([ONE], table((ONE[0].packed, 7947, b"alive"))) == (ONE,)
+    assert missing_endpoints([ONE], table((ONE[0].packed, 7947, b"alive"))) == (ONE,)
 
 
 def test_each_missing_endpoint_is_returned_once_in_order() -> None:
     """Two names may lead to one node."""
-    assert missing([TWO, ONE, TWO], table()) == (TWO, ONE)
+    assert missing_endpoints([TWO, ONE, TWO], table()) == (TWO, ONE)
 
 
 def test_ipv4_address_written_as_ipv6_is_the_same_node() -> None:
     """Go writes an IPv4 address in 4 bytes or in 16."""
     mapped = IPv6Address("::ffff:10.0.0.1").packed
-    assert missing([ONE], table((mapped, 7946, b"alive"))) == ()
+    assert missing_endpoints([ONE], table((mapped, 7946, b"alive"))) == ()
 
 
 def test_address_of_an_invalid_length_is_ignored() -> None:
     """No member may prevent the comparison."""
     members = table((b"", 1, b"alive"), (b"abc", 1, b"alive"), (SIX[0].packed, 7946, b"alive"))
-    assert [endpoint_of(record) for record in others(members)] == [None, None, SIX]
-    assert missing([ONE, SIX], members) == (ONE,)
+    assert [endpoint_of(record) for record in other_alive_members(members)] == [None, None, SIX]
+    assert missing_endpoints([ONE, SIX], members) == (ONE,)
 
 
 def test_other_agents_are_all_alive_members_except_the_local_one() -> None:
     """The local agent need not join itself."""
     snapshot = table((b"\x0a\0\0\1", 7946, b"alive"), (b"\x0a\0\0\2", 7946, b"alive"), (b"\x0a\0\0\3", 7946, b"left"))
-    assert [endpoint_of(record) for record in others(replace(snapshot, agent=b"n1"))] == [ONE]
-    assert [endpoint_of(record) for record in others(snapshot)] == [ONE, TWO]
+    assert [endpoint_of(record) for record in other_alive_members(replace(snapshot, agent=b"n1"))] == [ONE]
+    assert [endpoint_of(record) for record in other_alive_members(snapshot)] == [ONE, TWO]

@@ -8,7 +8,7 @@ import pytest
 from rosterd.cli.cluster import ANSWER_WITHIN_S
 from rosterd.model.member import ServerUse
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
-from rosterd.serf.responder import MAX_REST_S, SHARE, Budget
+from rosterd.serf.responder import MAX_PAUSE_S, MAX_TIME_SHARE, ResponseBudget
 from rosterd.serf.server_use_query import answer_of, asked_in, payload_for, refusal_of
 from rosterd_node.shared.verdicts import Verdict, verdict_in
 
@@ -59,7 +59,7 @@ def test_invalid_answer_is_a_reason(answer: bytes) -> None:
 
 @pytest.mark.parametrize("took_s", [0.001, 0.1])
 def test_answers_take_at_most_a_tenth_of_the_time(took_s: float) -> None:
-    assert took_s == pytest.approx(SHARE * (took_s + rests_s(took_s, 2000)[-1]))
+    assert took_s == pytest.approx(MAX_TIME_SHARE * (took_s + rests_s(took_s, 2000)[-1]))
 
 
 def test_queries_of_a_deploy_need_no_rest() -> None:
@@ -67,9 +67,9 @@ def test_queries_of_a_deploy_need_no_rest() -> None:
 
 
 def rests_s(took_s: float, count: int) -> list[float]:
-    budget, now, rests = Budget(), 0.0, []
+    budget, now, rests = ResponseBudget(), 0.0, []
     for _ in range(count):
-        rests.append(budget.rest_s(now, now + took_s))
+        rests.append(budget.pause_s(now, now + took_s))
         now += took_s + rests[-1]
     return rests
 
@@ -77,4 +77,4 @@ def rests_s(took_s: float, count: int) -> list[float]:
 def test_slow_answer_does_not_delay_the_next_one_beyond_its_deadline() -> None:
     """`rosterd roll --at-most 2` sends a query for each node, one immediately after the other."""
     assert max(rests_s(0.5, 20)) + 0.5 < ANSWER_WITHIN_S
-    assert rests_s(60.0, 1) == [MAX_REST_S]
+    assert rests_s(60.0, 1) == [MAX_PAUSE_S]

@@ -10,10 +10,10 @@ from rosterd.errors import SerfOutOfStep, SerfUnreachable
 from rosterd.model import AdminState
 from rosterd.serf.node_names import Node
 from rosterd.serf.state_change import (
-    AGAIN_S,
     LATE_S,
-    OUTDATED,
+    OLD_HANDLER_REMEDY,
     READ_INTERVAL_S,
+    REPEAT_S,
     ChangeTimeouts,
     NotShown,
     Shown,
@@ -86,10 +86,10 @@ def test_change_ends_when_the_member_table_has_the_new_state(answered: list[Mess
     change = changing(WEB1)
     change.requests(STARTED_AT)
     for message in (Accepted(Command.QUERY), QueryAck(b"web1-a1"), table(WEB1), *answered):
-        change.take(message, STARTED_AT + 0.2)
+        change.receive(message, STARTED_AT + 0.2)
     assert not change.is_over(STARTED_AT + 0.2)
     change.requests(STARTED_AT + 0.3)
-    change.take(table(now_with(WEB1, "drain")), STARTED_AT + 0.4)
+    change.receive(table(now_with(WEB1, "drain")), STARTED_AT + 0.4)
     assert change.is_over(STARTED_AT + 0.4)
     (outcome,) = change.outcomes()
     assert isinstance(outcome, Shown)
@@ -100,7 +100,7 @@ def test_node_without_the_tag_is_ready() -> None:
     """The handler of the node removes the tag for this state."""
     change = changing(now_with(WEB1, "drain"), state=AdminState.READY)
     assert change.requests(STARTED_AT)[0] == query(WEB1, b"ready")
-    change.take(Members((Member(b"web1-a1", b"", 7946, {}, b"alive"),)), STARTED_AT + 0.1)
+    change.receive(Members((Member(b"web1-a1", b"", 7946, {}, b"alive"),)), STARTED_AT + 0.1)
     assert isinstance(change.outcomes()[0], Shown)
 
 
@@ -125,7 +125,7 @@ def test_refusal_ends_the_wait_for_its_node(payload: bytes, words: str) -> None:
     """Its reason is printable and short, because every program that gossips can send one."""
     change = changing(WEB1)
     change.requests(STARTED_AT)
-    change.take(QueryAnswer(b"web1-a1", payload), STARTED_AT + 0.3)
+    change.receive(QueryAnswer(b"web1-a1", payload), STARTED_AT + 0.3)
     assert change.is_over(STARTED_AT + 0.3)
     assert why(change) == f"web1 (web1-a1) refused: {words}"
 
@@ -136,27 +136,27 @@ FIRST_RELEASE_REFUSES = QueryAnswer(b"web1-a1", b"error: the payload is none of 
 def test_handler_of_the_first_release_gets_the_state_alone() -> None:
     change = changing(WEB1)
     change.requests(STARTED_AT)
-    change.take(FIRST_RELEASE_REFUSES, STARTED_AT)
+    change.receive(FIRST_RELEASE_REFUSES, STARTED_AT)
     assert change.requests(STARTED_AT) == [rpc.query("rosterd-state", b"drain", nodes=[WEB1.name], within=5.0)]
-    change.take(FIRST_RELEASE_REFUSES, STARTED_AT)
+    change.receive(FIRST_RELEASE_REFUSES, STARTED_AT)
     assert change.requests(STARTED_AT) == []
-    change.take(table(now_with(WEB1, "drain")), STARTED_AT + 0.4)
+    change.receive(table(now_with(WEB1, "drain")), STARTED_AT + 0.4)
     assert isinstance(change.outcomes()[0], Shown)
 
 
 def test_handler_of_the_first_release_is_not_drained_as_a_whole_for_one_service() -> None:
     change = changing(Node("web1-a1", "web1", "alive", "ready", services=("shop",)))
     change.requests(STARTED_AT)
-    change.take(FIRST_RELEASE_REFUSES, STARTED_AT)
-    assert why(change).endswith(OUTDATED)
+    change.receive(FIRST_RELEASE_REFUSES, STARTED_AT)
+    assert why(change).endswith(OLD_HANDLER_REMEDY)
 
 
 def test_refusal_after_the_new_state_was_seen_is_ignored() -> None:
     """The node has the tag already."""
     change = changing(WEB1, WEB2)
     change.requests(STARTED_AT)
-    change.take(table(now_with(WEB1, "drain"), WEB2), STARTED_AT + 0.1)
-    change.take(QueryAnswer(b"web1-a1", b"error: time-out"), STARTED_AT + 0.2)
+    change.receive(table(now_with(WEB1, "drain"), WEB2), STARTED_AT + 0.1)
+    change.receive(QueryAnswer(b"web1-a1", b"error: time-out"), STARTED_AT + 0.2)
     assert isinstance(change.outcomes()[0], Shown)
 
 
@@ -164,7 +164,7 @@ def test_answer_of_another_member_is_ignored() -> None:
     change = changing(WEB1)
     change.requests(STARTED_AT)
     for message in QueryAck(b"x"), QueryAnswer(b"x", b"error: no"), QueryAnswer(b"web1", b"no"), QueryEnded():
-        change.take(message, STARTED_AT + 0.1)
+        change.receive(message, STARTED_AT + 0.1)
     assert why(change).startswith("web1 (web1-a1) did not acknowledge")
 
 
@@ -173,7 +173,7 @@ def test_departure_of_a_node_ends_the_wait_for_it(there: tuple[Node, ...]) -> No
     """The node has another status than alive, or is not listed any more."""
     change = changing(WEB1)
     change.requests(STARTED_AT)
-    change.take(table(*there), STARTED_AT + 0.1)
+    change.receive(table(*there), STARTED_AT + 0.1)
     assert change.is_over(STARTED_AT + 0.1)
     assert why(change) == f"web1 (web1-a1) is {'failed' if there else 'no longer listed'} meanwhile"
 
@@ -182,12 +182,12 @@ def test_node_without_an_acknowledgement_gets_the_query_again() -> None:
     """The second query has the remaining time. A node that has acknowledged the first one gets no other."""
     change = changing(WEB1, WEB2)
     change.requests(STARTED_AT)
-    change.take(QueryAck(b"web2-b2"), STARTED_AT + 0.1)
-    change.late(STARTED_AT + 0.1 + LATE_S)
-    assert change.next_timer(STARTED_AT + 0.1) == STARTED_AT + AGAIN_S
-    again = query(WEB1, b"drain", ENDS_AT - (STARTED_AT + AGAIN_S))
-    assert change.requests(STARTED_AT + AGAIN_S) == [again]
-    assert change.requests(STARTED_AT + AGAIN_S) == []
+    change.receive(QueryAck(b"web2-b2"), STARTED_AT + 0.1)
+    change.due_syncs(STARTED_AT + 0.1 + LATE_S)
+    assert change.next_timer(STARTED_AT + 0.1) == STARTED_AT + REPEAT_S
+    again = query(WEB1, b"drain", ENDS_AT - (STARTED_AT + REPEAT_S))
+    assert change.requests(STARTED_AT + REPEAT_S) == [again]
+    assert change.requests(STARTED_AT + REPEAT_S) == []
 
 
 @pytest.mark.parametrize(
@@ -202,7 +202,7 @@ def test_node_that_does_not_follow_in_time_is_reported_with_its_last_step(messag
     change = changing(WEB1)
     change.requests(STARTED_AT)
     for message in (*messages, table(WEB1)):
-        change.take(message, STARTED_AT + 0.1)
+        change.receive(message, STARTED_AT + 0.1)
     assert not change.is_over(ENDS_AT - 0.01)
     assert change.is_over(ENDS_AT)
     assert why(change).startswith(f"web1 (web1-a1) {reason}")
@@ -213,28 +213,28 @@ def test_table_is_compared_with_that_of_a_node_whose_tag_is_late(answer: Message
     """This is done at intervals, and only with that node."""
     change = changing(WEB1, WEB2)
     change.requests(STARTED_AT)
-    change.take(answer, STARTED_AT + 0.1)
-    change.take(table(WEB1, WEB2), STARTED_AT + 0.2)
+    change.receive(answer, STARTED_AT + 0.1)
+    change.receive(table(WEB1, WEB2), STARTED_AT + 0.2)
     late_at = STARTED_AT + 0.1 + LATE_S
     assert change.next_timer(STARTED_AT + 0.3) <= late_at
-    assert change.late(late_at - 0.01) == []
-    assert change.late(late_at) == [WEB1_GOSSIPS_AT]
-    assert change.late(late_at + 0.01) == []
-    assert change.late(late_at + AGAIN_S) == [WEB1_GOSSIPS_AT]
-    assert change.late(ENDS_AT) == []
+    assert change.due_syncs(late_at - 0.01) == []
+    assert change.due_syncs(late_at) == [WEB1_GOSSIPS_AT]
+    assert change.due_syncs(late_at + 0.01) == []
+    assert change.due_syncs(late_at + REPEAT_S) == [WEB1_GOSSIPS_AT]
+    assert change.due_syncs(ENDS_AT) == []
 
 
 def test_member_table_is_read_for_at_most_half_of_the_time() -> None:
     """A read that took long is followed by a pause of the same length."""
     change = changing(WEB1)
     change.requests(STARTED_AT)
-    change.take(QueryAck(b"web1-a1"), STARTED_AT)
-    change.take(table(WEB1), STARTED_AT + 0.01)
+    change.receive(QueryAck(b"web1-a1"), STARTED_AT)
+    change.receive(table(WEB1), STARTED_AT + 0.01)
     assert change.next_timer(STARTED_AT + 0.01) == STARTED_AT + 0.01 + READ_INTERVAL_S
     assert change.requests(STARTED_AT + 0.02) == []
     assert change.requests(STARTED_AT + 0.1) == [rpc.members()]
-    change.take(table(WEB1), STARTED_AT + 1.1)
-    change.late(STARTED_AT + 1.1)
+    change.receive(table(WEB1), STARTED_AT + 1.1)
+    change.due_syncs(STARTED_AT + 1.1)
     assert change.next_timer(STARTED_AT + 1.1) == pytest.approx(STARTED_AT + 2.1)
 
 
@@ -247,14 +247,14 @@ def test_silent_agent_is_an_error_and_not_taken_for_silent_nodes() -> None:
 
     change = changing(WEB1)
     change.requests(STARTED_AT)
-    change.take(table(WEB1), STARTED_AT + 0.1)
+    change.receive(table(WEB1), STARTED_AT + 0.1)
     change.requests(ENDS_AT - 1.0)
     assert not change.is_over(ENDS_AT)
     assert change.requests(ENDS_AT) == []
     assert change.next_timer(ENDS_AT) == ENDS_AT + 2.0
     with pytest.raises(SerfUnreachable):
         change.requests(ENDS_AT + 2.0)
-    change.take(table(WEB1), ENDS_AT + 1.0)
+    change.receive(table(WEB1), ENDS_AT + 1.0)
     assert change.is_over(ENDS_AT + 1.0)
     assert change.next_timer(ENDS_AT + 1.0) == ENDS_AT + 1.0
 
@@ -264,7 +264,7 @@ def test_known_outcomes_are_kept_when_the_agent_is_lost() -> None:
     web3 = Node("web3", "web3", "alive", "drain")
     change = changing(WEB1, WEB2, web3)
     change.requests(STARTED_AT)
-    change.take(table(now_with(WEB1, "drain"), WEB2, web3), STARTED_AT + 0.1)
+    change.receive(table(now_with(WEB1, "drain"), WEB2, web3), STARTED_AT + 0.1)
     change.lose_agent("it hung up")
     assert change.is_over(STARTED_AT + 0.2)
     first, second, third = change.outcomes()
@@ -274,7 +274,7 @@ def test_known_outcomes_are_kept_when_the_agent_is_lost() -> None:
 
 def test_unexpected_message_is_out_of_step() -> None:
     with pytest.raises(SerfOutOfStep, match="RecordSkipped"):
-        changing(WEB1).take(RecordSkipped(Command.STREAM), STARTED_AT)
+        changing(WEB1).receive(RecordSkipped(Command.STREAM), STARTED_AT)
 
 
 def test_host_is_asked_again_for_a_container_until_its_list_has_the_state() -> None:
@@ -282,16 +282,16 @@ def test_host_is_asked_again_for_a_container_until_its_list_has_the_state() -> N
     shop, blog = (Node(f"{name}-r.web2", f"{name}@web2", "alive", "ready", host_agent="web2-a") for name in ("s", "b"))
     change = changing(shop, blog)
     change.requests(STARTED_AT)
-    change.take(QueryAck(b"web2-a"), STARTED_AT)
-    change.take(QueryAnswer(b"web2-a", b"error: b-r.web2: no room"), STARTED_AT)
-    again = rpc.query("rosterd-state", b"drain s-r.web2", nodes=["web2-a"], within=TIMEOUTS.nodes_s - AGAIN_S)
-    assert change.requests(STARTED_AT + AGAIN_S) == [again]
+    change.receive(QueryAck(b"web2-a"), STARTED_AT)
+    change.receive(QueryAnswer(b"web2-a", b"error: b-r.web2: no room"), STARTED_AT)
+    again = rpc.query("rosterd-state", b"drain s-r.web2", nodes=["web2-a"], within=TIMEOUTS.nodes_s - REPEAT_S)
+    assert change.requests(STARTED_AT + REPEAT_S) == [again]
     assert change.outcomes()[1] == NotShown(blog, f"the host of {blog} refused: no room")
 
 
 def test_timer_is_due_if_the_deadline_passes_between_two_calls():
     change = changing(WEB1)
     change.requests(STARTED_AT)
-    change.take(table(WEB1), STARTED_AT)
+    change.receive(table(WEB1), STARTED_AT)
     assert not change.is_over(ENDS_AT - 0.001)
     assert change.next_timer(ENDS_AT) == ENDS_AT
