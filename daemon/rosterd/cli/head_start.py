@@ -30,7 +30,7 @@ def render_child(
 
         with suppress(SettingsError, TemplateError):
             settings = load_within(settings_file)
-            child.announce(template_within(Sources(settings_file, settings.proxy.template_file)).template())
+            child.compile_ahead(template_within(Sources(settings_file, settings.proxy.template_file)).template())
             if prepare is not None:
                 prepare(settings)
         yield child

@@ -2,6 +2,18 @@
 
 The process takes a moment to start, so a program starts it before loading its other modules; this one imports little.
 The process inherits one socket. It finds modules on its parent's path, never in the current directory.
+
+A request is a `LENGTH` and a pickle. A response is `TEXTS` or `ERROR`, the number of texts as a `LENGTH`, and each text
+after its own `LENGTH`.
+
+| request | the process | texts in the response |
+|---|---|---|
+| `(template, variables, max_text, None)` | renders the template with each of `variables` | one for each |
+| `(template, variables, max_text, loops)` | renders the frame, or some server lines | the fields of `Separated` |
+| `(changed,)` | repeats the last request, with these `Loops.changed` | the fields of `Separated` |
+| `(COMPILE, template)` | compiles the template, and ignores its errors | none |
+| `template` | does the same | there is no response |
+| `FORK` | starts a copy of itself | none |
 """
 
 from __future__ import annotations
@@ -25,13 +37,22 @@ if TYPE_CHECKING:
 CPU_S = 2.0
 CPU_PER_SERVICE_S = 0.001
 CHARACTERS_PER_CPU_S = 50_000
+
 LENGTH = struct.Struct("!Q")
-TEXTS, MISTAKE = b"T", b"M"
-FORK = "fork"
-"""The request for a copy of the process. It comes with two sockets: one for the copy's requests, and its lifeline."""
+TEXTS = b"T"
+ERROR = b"M"
+"""The response has one text, which describes a mistake in the template."""
 COMPILE = "compile"
-"""With a template, the request to compile it. Its response is empty, whatever mistakes the template has."""
+FORK = "fork"
+"""This request comes with two sockets: one for the copy's requests, and its lifeline.
+
+Closing the lifeline ends the copy. Its `EXIT_CODE` then arrives on the lifeline.
+"""
 EXIT_CODE = struct.Struct("!i")
+
+
+def with_length(message: bytes) -> bytes:
+    return LENGTH.pack(len(message)) + message
 
 
 def max_cpu_s(template: Template, variables: Iterable[Variables] = ()) -> float:
@@ -44,9 +65,9 @@ def max_cpu_s(template: Template, variables: Iterable[Variables] = ()) -> float:
 END_WITHIN_S = 1.0
 """The maximum wait for a killed process, which may be stuck in the kernel."""
 
-ANNOUNCE_WITHIN_S = 5.0
+SEND_WITHIN_S = 5.0
 
-_INHERITED = ("LD_LIBRARY_PATH", "LANG", "LC_ALL")
+_INHERITED_VARIABLES = ("LD_LIBRARY_PATH", "LANG", "LC_ALL")
 
 
 class RenderChild:
@@ -69,7 +90,7 @@ class RenderChild:
             self.start_error = str(error)
             return
         ours.setblocking(False)
-        environment = {key: os.environ[key] for key in _INHERITED if key in os.environ}
+        environment = {key: os.environ[key] for key in _INHERITED_VARIABLES if key in os.environ}
         environment["PYTHONPATH"] = os.pathsep.join(path or str(Path.cwd()) for path in sys.path)
         try:
             with theirs:
@@ -86,21 +107,22 @@ class RenderChild:
         else:
             self.socket = ours
 
-    def announce(self, template: Template) -> None:
+    def compile_ahead(self, template: Template) -> None:
         """Have the process compile a template while the caller does other work. There is no response."""
         if self.socket is None:
             return
-        message = pickle.dumps(template)
+        request = with_length(pickle.dumps(template))
         try:
-            self.socket.settimeout(ANNOUNCE_WITHIN_S)
-            self.socket.sendall(LENGTH.pack(len(message)) + message)
+            self.socket.settimeout(SEND_WITHIN_S)
+            self.socket.sendall(request)
             self.socket.setblocking(False)
         except OSError:  # the first request starts another process
             self.close()
 
     def close(self) -> int | None:
         """End the process, and return its exit code, negative for a signal; None if there is no code."""
-        process, self._process = self._process, None
+        process = self._process
+        self._process = None
         if self.socket is not None:
             self.socket.close()
             self.socket = None
@@ -118,19 +140,19 @@ class RenderFork(RenderChild):
 
     def __init__(self, original: socket.socket) -> None:
         """Send the request to an idle process; the caller reads its empty response. Raises `OSError`."""
-        message = pickle.dumps(FORK)
+        request = with_length(pickle.dumps(FORK))
         with contextlib.ExitStack() as on_error:
             ours, theirs = map(on_error.enter_context, socket.socketpair())
             self._lifeline, their_lifeline = map(on_error.enter_context, socket.socketpair())
             with theirs, their_lifeline:
                 descriptors = [theirs.fileno(), their_lifeline.fileno()]
-                socket.send_fds(original, [LENGTH.pack(len(message)) + message], descriptors)
+                socket.send_fds(original, [request], descriptors)
             on_error.pop_all()
         ours.setblocking(False)
         super().__init__(ours)
 
     def close(self) -> int | None:
-        code = super().close()
+        code = super().close()  # None, unless `start` has replaced the copy
         with self._lifeline as lifeline, contextlib.suppress(OSError, struct.error):
             lifeline.settimeout(END_WITHIN_S)
             lifeline.shutdown(socket.SHUT_WR)

@@ -1,4 +1,4 @@
-"""Has the rendering process render a revision with its servers.
+"""Renders HAProxy's configuration from a revision and its servers. The template itself runs in `render_process`.
 
 A process that dies during a request is replaced and the request repeated once, unless the template was the cause. A
 cancelled request kills the process, because its late response would be taken for that of the next request.
@@ -12,10 +12,9 @@ import signal
 import socket
 from collections.abc import Iterable
 from functools import partial
-from operator import is_
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
-from rosterd.config.render_child import COMPILE, LENGTH, MISTAKE, TEXTS, RenderChild, RenderFork, max_cpu_s
+from rosterd.config.render_child import COMPILE, ERROR, LENGTH, TEXTS, RenderChild, RenderFork, max_cpu_s, with_length
 from rosterd.config.revision import ConfigRevision, trial_of
 from rosterd.config.rollout import EditRollout
 from rosterd.config.route_check import check_routes
@@ -32,14 +31,14 @@ from rosterd.system.resolver import followed_names
 DEADLINE_S = 30.0
 """For a process that hangs. The limit of CPU time is far lower."""
 
-MAX_BYTES_OF_CHARACTER = 4
+MAX_BYTES_PER_CHARACTER = 4
 MAX_ERROR = 64 * 1024
 """Maximum characters of an error: it may name a word of the template."""
 
 SERVERS_PER_SERVICE = 10
-"""The text of a service is as much work as that of this many servers."""
+"""The text of a service is as much work as that of this many servers. `in_thread` counts work in servers."""
 
-_CHUNK = 256 * 1024
+_MAX_READ_BYTES = 256 * 1024
 _INVALID_RESPONSE = "the process that renders has sent an invalid answer"
 
 
@@ -53,11 +52,23 @@ class Renders(Protocol):
         """Return the configuration that the revision's template makes of these variables."""
 
     async def separated(self, revision: ConfigRevision, variables: Variables, loops: Loops) -> Separated:
-        """Return what `server_loops.separated` returns."""
+        """Return the frame of the configuration, or the server lines that `loops` asks for; see `server_loops`."""
 
 
-class _Ended(Exception):
+class _ProcessLost(Exception):
     """The process has died, or its response is invalid."""
+
+
+class _FrameInput(NamedTuple):
+    """What the requests for a frame and for its lines have in common."""
+
+    template: Template
+    variables: Variables
+    nonempty: frozenset[str]
+
+    def is_identical(self, other: _FrameInput | None) -> bool:
+        """Compare by identity: an equality would visit every service."""
+        return other is not None and all(ours is theirs for ours, theirs in zip(self, other, strict=True))
 
 
 async def _dns_servers(settings: Settings) -> tuple[str, ...]:
@@ -75,11 +86,11 @@ class Renderer:
         """Use a process that was started earlier, or start one."""
         self._one_at_a_time = asyncio.Lock()
         self._child = child or RenderChild()
-        self._repeatable: tuple[object, ...] = ()
-        """What the process has of the last request, if that was for a frame or its lines."""
+        self._frame_in_process: _FrameInput | None = None
+        """What the process still has of the last request, if that was for a frame or its lines."""
 
     async def revision(self, settings: Settings, template: Template) -> ConfigRevision:
-        """Combine settings and template.
+        """Try a template with the settings and sample servers, and return the two as a revision.
 
         Raises:
             TemplateError: the template cannot be rendered with the settings.
@@ -93,17 +104,18 @@ class Renderer:
         return await in_thread(work, partial(ConfigRevision.of, settings, template, texts, dns_servers))
 
     async def desired(self, revision: ConfigRevision, backends: tuple[Backend, ...]) -> Desired:
-        number = sum(SERVERS_PER_SERVICE + len(each.servers) for each in backends)
-        variables = await in_thread(number, partial(revision.variables, backends))
+        work = sum(SERVERS_PER_SERVICE + len(backend.servers) for backend in backends)
+        variables = await in_thread(work, partial(revision.variables, backends))
         (text,) = await self.texts(revision.template, [variables])
-        return await in_thread(number, partial(revision.desired, backends, text))
+        return await in_thread(work, partial(revision.desired, backends, text))
 
     async def configuration(self, revision: ConfigRevision, variables: Variables) -> str:
         (text,) = await self.texts(revision.template, [variables])
         return finished(text, variables.proxy, variables.structure)
 
     async def separated(self, revision: ConfigRevision, variables: Variables, loops: Loops) -> Separated:
-        return Separated(*await self.texts(revision.template, [variables], loops=loops))
+        texts = await self.texts(revision.template, [variables], loops=loops)
+        return Separated(*texts)
 
     async def texts(
         self,
@@ -112,30 +124,36 @@ class Renderer:
         max_text: int = MAX_TEXT,
         loops: Loops | None = None,
     ) -> tuple[str, ...]:
-        """Render once for each of `variables`. Raises `TemplateError` with the file and the line of a mistake."""
+        """Render once for each of `variables`; with `loops`, return the fields of `Separated` instead.
+
+        Raises:
+            TemplateError: with the file and the line of a mistake.
+        """
         variables = tuple(variables)
         max_text += TEXT_PER_SERVICE * max(len(each.services) for each in variables)
         count = len(variables) if loops is None else len(Separated._fields)
         async with self._one_at_a_time:
-            for is_last in False, True:
-                request = await self._request(template, variables, max_text, loops)
+            for is_last_attempt in False, True:
+                request = await self._pickled_request(template, variables, max_text, loops)
                 try:
-                    return await self._texts(template, request, count, max_text)
-                except _Ended as error:
-                    code = self.close()
-                    if code == -signal.SIGPROF:
+                    return await self._call(template, request, count, max_text)
+                except _ProcessLost as error:
+                    exit_code = self.close()
+                    if exit_code == -signal.SIGPROF:
                         took = f"rendering takes more than {max_cpu_s(template, variables):.2g} s of processor time"
                         raise TemplateError(f"{template.label}: {took}: is there a loop without end?") from None
-                    if is_last:
-                        raise RenderFailed(f"{template.label}: cannot be rendered: {error}{_end(code)}") from error
+                    if is_last_attempt:
+                        raise RenderFailed(
+                            f"{template.label}: cannot be rendered: {error}{_exit_text(exit_code)}"
+                        ) from error
         raise AssertionError("the second attempt returns or raises")
 
     async def compile(self, template: Template) -> None:
         """Have the process compile a template, which its copies then have too. Errors are left to the rendering."""
         async with self._one_at_a_time:
             try:
-                await self._texts(template, pickled((COMPILE, template)), count=0, max_text=0)
-            except (_Ended, RenderFailed):
+                await self._call(template, pickled((COMPILE, template)), count=0, max_text=0)
+            except (_ProcessLost, RenderFailed):
                 self.close()
 
     async def fork(self) -> Renderer:
@@ -143,41 +161,47 @@ class Renderer:
         async with self._one_at_a_time:
             if (connection := self._child.socket) is None:
                 return Renderer()
-            with contextlib.suppress(OSError, _Ended), contextlib.ExitStack() as on_error:
+            with contextlib.suppress(OSError, _ProcessLost), contextlib.ExitStack() as on_error:
                 copy = RenderFork(connection)
                 on_error.callback(copy.close)
                 on_error.callback(self.close)  # a late response would be taken for that of the next request
                 async with asyncio.timeout(DEADLINE_S):
-                    await _response(connection, count=0, max_text=0)
+                    await _read_response(connection, count=0, max_text=0)
                 on_error.pop_all()
                 return Renderer(copy)
         return Renderer()
 
     def close(self) -> int | None:
         """End the process, and return its exit code, negative for a signal; None if there is no code."""
-        self._repeatable = ()
+        self._frame_in_process = None
         return self._child.close()
 
-    async def _request(
+    async def _pickled_request(
         self, template: Template, variables: tuple[Variables, ...], max_text: int, loops: Loops | None
     ) -> bytes:
-        request: tuple[object, ...] = template, variables, max_text, loops
-        known, self._repeatable = self._repeatable, ()
-        repeatable = () if loops is None else (template, variables[0], loops.nonempty)
-        services = [*(loops.changed or ())] if loops else []
-        if loops and known and all(map(is_, known, repeatable)):  # a thousand services are not sent with each change
-            request = (loops.changed,)
+        """Return a request. Where the process has the frame's input, a thousand services are not sent again."""
+        frame = None if loops is None else _FrameInput(template, variables[0], loops.nonempty)
+        is_repetition = frame is not None and frame.is_identical(self._frame_in_process)
+        self._frame_in_process = None  # in case pickling is cancelled
+        changed = None if loops is None else loops.changed
+        sent_services = list(changed or ())
+        request: tuple[object, ...]
+        if is_repetition:
+            request = (changed,)
         else:
-            services += (service for each in variables for service in each.services)
-        sent = await in_thread(sum(1 + len(each.servers) for each in services), partial(pickled, request))
-        self._repeatable = repeatable
-        return sent
+            request = (template, variables, max_text, loops)
+            sent_services += (service for each in variables for service in each.services)
+        work = sum(1 + len(service.servers) for service in sent_services)
+        pickled_request = await in_thread(work, partial(pickled, request))
+        self._frame_in_process = frame
+        return pickled_request
 
-    async def _texts(self, template: Template, request: bytes, count: int, max_text: int) -> tuple[str, ...]:
+    async def _call(self, template: Template, request: bytes, count: int, max_text: int) -> tuple[str, ...]:
+        """Make one attempt at a request, and return its `count` texts. Start a process first if there is none."""
         if self._child.socket is None:
             self._child.start()
         if self._child.socket is None:
-            raise _Ended(f"the process that renders cannot be started: {self._child.start_error}")
+            raise _ProcessLost(f"the process that renders cannot be started: {self._child.start_error}")
         try:
             async with asyncio.timeout(DEADLINE_S):
                 return await _exchange(self._child.socket, request, count, max_text)
@@ -185,7 +209,7 @@ class Renderer:
             self.close()
             raise RenderFailed(f"{template.label}: was not rendered within {DEADLINE_S:g} s") from None
         except (OSError, UnicodeDecodeError) as error:
-            raise _Ended(f"the process that renders is lost: {error}") from error
+            raise _ProcessLost(f"the process that renders is lost: {error}") from error
         except asyncio.CancelledError:
             self.close()
             raise
@@ -202,53 +226,58 @@ async def combine_edit(
     if template == rollout.last_good_or_candidate.template:
         return await renderer.revision(settings, template)
     await renderer.compile(template)
-    with contextlib.closing(await renderer.fork()) as apart:
-        return await apart.revision(settings, template)
+    with contextlib.closing(await renderer.fork()) as temporary:
+        return await temporary.revision(settings, template)
 
 
-def _end(code: int | None) -> str:
+def _exit_text(exit_code: int | None) -> str:
     """Describe an exit code, for an error message."""
-    if code is None or code == 0:
+    if exit_code is None or exit_code == 0:
         return ""
-    if code == -signal.SIGKILL:
+    if exit_code == -signal.SIGKILL:
         return " (killed: does the machine, or the service's limit, have memory left?)"
-    return f" (by signal {-code})" if code < 0 else f" (exit code {code})"
+    return f" (by signal {-exit_code})" if exit_code < 0 else f" (exit code {exit_code})"
 
 
 async def _exchange(connection: socket.socket, request: bytes, count: int, max_text: int) -> tuple[str, ...]:
     """Send a request and return the response. Raises `TemplateError` if that is an error."""
     loop = asyncio.get_running_loop()
-    await loop.sock_sendall(connection, LENGTH.pack(len(request)) + request)
-    return await _response(connection, count, max_text)
+    await loop.sock_sendall(connection, with_length(request))
+    return await _read_response(connection, count, max_text)
 
 
-async def _response(connection: socket.socket, count: int, max_text: int) -> tuple[str, ...]:
-    kind, max_bytes = await _read(connection, len(TEXTS)), MAX_BYTES_OF_CHARACTER * max(max_text, MAX_ERROR)
-    expected = count if kind == TEXTS else 1
-    if await _read_length(connection, count) != expected:
-        raise _Ended(_INVALID_RESPONSE)
-    texts = [
-        (await _read(connection, await _read_length(connection, max_bytes))).decode("utf-8", "surrogateescape")
-        for _ in range(expected)
-    ]
-    if kind == MISTAKE:
+async def _read_response(connection: socket.socket, count: int, max_text: int) -> tuple[str, ...]:
+    """Return the `count` texts of a response. Each length is bounded first, since the process runs templates."""
+    status = await _read_exactly(connection, len(TEXTS))
+    expected_count = count if status == TEXTS else 1
+    if await _read_length(connection, maximum=count) != expected_count:
+        raise _ProcessLost(_INVALID_RESPONSE)
+    max_bytes = MAX_BYTES_PER_CHARACTER * max(max_text, MAX_ERROR)
+    texts = [await _read_text(connection, max_bytes) for _ in range(expected_count)]
+    if status == ERROR:
         raise TemplateError(texts[0])
     return tuple(texts)
 
 
-async def _read_length(connection: socket.socket, most: int) -> int:
-    (length,) = LENGTH.unpack(await _read(connection, LENGTH.size))
-    if length > most:
-        raise _Ended(_INVALID_RESPONSE)
+async def _read_text(connection: socket.socket, max_bytes: int) -> str:
+    length = await _read_length(connection, maximum=max_bytes)
+    data = await _read_exactly(connection, length)
+    return data.decode("utf-8", "surrogateescape")
+
+
+async def _read_length(connection: socket.socket, maximum: int) -> int:
+    (length,) = LENGTH.unpack(await _read_exactly(connection, LENGTH.size))
+    if length > maximum:
+        raise _ProcessLost(_INVALID_RESPONSE)
     return int(length)
 
 
-async def _read(connection: socket.socket, length: int) -> bytes:
+async def _read_exactly(connection: socket.socket, length: int) -> bytes:
     loop = asyncio.get_running_loop()
     data = bytearray()
     while len(data) < length:
-        chunk = await loop.sock_recv(connection, min(length - len(data), _CHUNK))
+        chunk = await loop.sock_recv(connection, min(length - len(data), _MAX_READ_BYTES))
         if not chunk:
-            raise _Ended("the process that renders has ended")
+            raise _ProcessLost("the process that renders has ended")
         data += chunk
     return bytes(data)

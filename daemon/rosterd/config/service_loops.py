@@ -1,4 +1,4 @@
-"""Reuses what a template wrote for a service, where it provably would write the same. Runs in the rendering process.
+"""Caches a template's output for each service, where it provably stays the same. Runs in the rendering process.
 
 An iteration of a loop such as `for service in services` is a function of that service and of the variables that the
 loop's body reads, if the template keeps no state (`template_analysis`). Its output is cached under a digest of these
@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextvars import ContextVar
 from dataclasses import fields
 from hashlib import blake2b
-from typing import Final, cast
+from typing import Final, NamedTuple, cast
 
 from jinja2 import nodes, pass_context
 from jinja2.runtime import Context
@@ -26,7 +26,7 @@ FILTER_PREFIX: Final = "rosterd:"
 
 _VARIABLES: Final = frozenset(each.name for each in fields(Variables))
 _OF_ALL_SERVICES: Final = frozenset({"services", "routes", "structure"})
-"""Variables that change with any service."""
+"""Variables that change whenever any service does. A loop that reads one of them is not cached."""
 
 
 @once_for_each
@@ -38,77 +38,94 @@ class Rendering:
     """One run of a template. Jinja yields each piece before it goes on, so a loop knows which pieces are its own."""
 
     def __init__(
-        self, variables: Variables, known: dict[str, str] | None, digest: Callable[[ServiceView], str] = digest_of
+        self, variables: Variables, cache: dict[str, str] | None, digest: Callable[[ServiceView], str] = digest_of
     ) -> None:
-        """`known` is the output of each iteration in the last run, by its key; with None, nothing is cached."""
+        """`cache` has the output of each iteration of the last run, by its key; with None, nothing is cached."""
         self.pieces: list[str] = []
+        """The output so far."""
         self.key = ""
         """The key of the current iteration; empty outside of one that is cached."""
-        self._variables, self._known = variables, known
-        self._found: dict[str, str] = {}
+        self._variables = variables
         self._digest = digest
+        self._cache = cache
+        self._next_cache: dict[str, str] = {}
+        """The iterations of this run. They replace the cache, so that it does not grow with each change."""
 
-    def text(self, template: Template, max_text: int, kind: type[Reusing]) -> str:
-        """Run the template, and leave the iterations of this run in `known`. Raises `TemplateError`."""
-        token, keeps_state = _RENDERING.set(self), True
+    def text(self, template: Template, max_text: int, kind: type[CachingSandbox]) -> str:
+        """Run the template, and leave the iterations of this run in the cache. Raises `TemplateError`."""
+        token = _RENDERING.set(self)
+        may_keep_state = True  # also if it fails
         try:
             for piece in generated(template, self._variables, max_text, kind):
                 self.pieces.append(piece)
-            keeps_state = bool(cast("Reusing", compiled(template, kind).environment).state)
+            sandbox = cast("CachingSandbox", compiled(template, kind).environment)
+            may_keep_state = bool(sandbox.first_state)
         finally:
             _RENDERING.reset(token)
-            if keeps_state:
-                UNPACKED.clear()  # it may have changed a service, which no later request must see
-        if self._known is not None:
-            self._known.clear()
-            self._known.update(self._found)
+            if may_keep_state:
+                UNPACKED.clear()  # the template may have modified a service, which no later request must see
+        if self._cache is not None:
+            self._cache.clear()
+            self._cache.update(self._next_cache)
         return "".join(self.pieces)
 
     def uncached(self, items: Iterable[object], loop: str, reads: Iterable[str]) -> Iterable[object]:
         """Return the items that the loop has to run for; the output of the others is written in their place."""
-        is_cached = self._known is not None and type(items) in (list, tuple)
-        return self._missing(items, loop, reads, self._known or {}) if is_cached else items
+        if self._cache is None or type(items) not in (list, tuple):
+            return items
+        return self._uncached_items(items, loop, reads, self._cache)
 
-    def _missing(
-        self, items: Iterable[object], loop: str, reads: Iterable[str], known: Mapping[str, str]
+    def _uncached_items(
+        self, items: Iterable[object], loop: str, reads: Iterable[str], cache: Mapping[str, str]
     ) -> Iterator[object]:
-        basis = _digest(pickled((loop, [getattr(self._variables, name) for name in reads])))
+        read_values = [getattr(self._variables, name) for name in reads]
+        loop_digest = _digest(pickled((loop, read_values)))
         for item in items:
             if type(item) is not ServiceView:
                 yield item
                 continue
-            key = basis + self._digest(item)
-            if (text := known.get(key)) is None:
-                self.key, begin = key, len(self.pieces)
-                yield item
-                self.key, text = "", "".join(self.pieces[begin:])
-                del self.pieces[begin:]
+            key = loop_digest + self._digest(item)
+            text = cache.get(key)
+            if text is None:
+                start = len(self.pieces)
+                self.key = key
+                yield item  # the loop's body runs now, and its output is appended to `pieces`
+                self.key = ""
+                text = "".join(self.pieces[start:])
+                del self.pieces[start:]
             self.pieces.append(text)
-            self._found[key] = text
+            self._next_cache[key] = text
 
 
 def _digest(data: bytes) -> str:
-    """Unlike `==`, a pickle tells 1 from 1.0 and one order of a mapping from another, as a template does."""
+    """Return a cache key. Values are pickled for it: as in a template, 1 and 1.0 differ, and so do orders of a dict."""
     return blake2b(data, digest_size=16).hexdigest()
 
 
 _RENDERING: ContextVar[Rendering] = ContextVar("rendering")
 
 
-class Reusing(Sandbox):
+class _CachedLoop(NamedTuple):
+    name: str
+    """Unique among the loops of all templates."""
+    reads: list[str]
+    """The variables that the loop's body reads."""
+
+
+class CachingSandbox(Sandbox):
     """Compiles a template so that each loop whose iterations can be cached passes through `Rendering.uncached`."""
 
-    state = ""
-    """The first place at which the template keeps state. Such a template is compiled as it is."""
+    first_state = ""
+    """Where the template first keeps state, such as a `namespace`. Such a template is compiled without rewrites."""
 
     def __init__(self) -> None:
         super().__init__()
-        self._cached_loops: dict[tuple[str, int], tuple[str, list[str]]] = {}
-        """By file and number, a loop's name among those of all templates, and the variables that it reads."""
+        self._cached_loops: dict[tuple[str, int], _CachedLoop] = {}
+        """By file, and by the loop's number in it."""
         self.add_filters(uncached=self._uncached)
 
     def add_filters(self, **filters: Callable[..., object]) -> None:
-        """Each needs `pass_context`, or Jinja would call it at compile time for a constant."""
+        """Register filters for `filtered`. Each needs `pass_context`, or Jinja may call it at compile time."""
         for name, function in filters.items():
             self.filters[FILTER_PREFIX + name] = function
 
@@ -116,34 +133,37 @@ class Reusing(Sandbox):
         rewrites = super().prepare(template, trees)
         labels = {part.name: part.label for part in template.parts}
         places = (f"{labels.get(name, template.label)}:{tree.state}" for name, tree in trees.items() if tree.state)
-        self.state = next(places, "")
-        if not self.state:
+        self.first_state = next(places, "")
+        if not self.first_state:
             self.add_rewrites(template, trees, rewrites)
         return rewrites
 
     def add_rewrites(self, template: Template, trees: Trees, rewrites: Mapping[str, list[Rewrite]]) -> None:
+        """Add the rewrites of each file's syntax tree, and find the loops that can be cached."""
         sources = (template.source, [(part.name, part.source) for part in template.parts])
-        dependencies, digest = Dependencies(trees), _digest(ascii(sources).encode())
+        template_digest = _digest(ascii(sources).encode())
+        dependencies = Dependencies(trees)
         for file in outer_files(trees):
-            rewrites[file].append(_reuse_iterations)
+            rewrites[file].append(_cache_iterations)
             for number, mentioned in enumerate(trees[file].iterations):
                 reads = dependencies.of_iteration(mentioned) & _VARIABLES
                 if reads.isdisjoint(_OF_ALL_SERVICES):
-                    self._cached_loops[file, number] = f"{digest} {file} {number}", sorted(reads)
+                    self._cached_loops[file, number] = _CachedLoop(f"{template_digest} {file} {number}", sorted(reads))
 
     @pass_context
     def _uncached(self, _: Context, items: Iterable[object], file: str, number: int) -> Iterable[object]:
-        if (file, number) not in self._cached_loops:
+        loop = self._cached_loops.get((file, number))
+        if loop is None:
             return items
-        return _RENDERING.get().uncached(items, *self._cached_loops[file, number])
+        return _RENDERING.get().uncached(items, loop.name, loop.reads)
 
 
-def _reuse_iterations(file: str, root: nodes.Template) -> None:
+def _cache_iterations(file: str, root: nodes.Template) -> None:
     for number, loop in enumerate(outer_loops(root)):
         loop.iter = filtered(loop.iter, "uncached", file, number)
 
 
 def filtered(value: nodes.Node, name: str, *constants: object) -> nodes.Filter:
-    """Return an expression for what a filter of `Reusing.add_filters` makes of a value."""
+    """Return the syntax tree of `value | name(*constants)`, for a filter of `CachingSandbox.add_filters`."""
     arguments = [nodes.Const(constant, lineno=value.lineno) for constant in constants]
     return nodes.Filter(value, FILTER_PREFIX + name, arguments, [], None, None, lineno=value.lineno)

@@ -64,10 +64,10 @@ async def test_harmful_or_broken_template_is_refused_and_the_next_one_rendered(
 
 
 @pytest.mark.parametrize("source", ["", "{% if %}", "{{ 9 ** (9 ** 9) }}"], ids=["valid", "broken", "endless"])
-async def test_announced_template_does_not_disturb_the_request_for_another_one(source: str) -> None:
+async def test_template_compiled_ahead_does_not_disturb_the_request_for_another_one(source: str) -> None:
     """At its start, the daemon renders the last good template before the one on disk."""
     child = RenderChild()
-    child.announce(Template("new.j2", MARK + "# new\n" + source))
+    child.compile_ahead(Template("new.j2", MARK + "# new\n" + source))
     with closing(Renderer(child)) as renderer:
         assert (await renderer.revision(Settings(), Template("good.j2", MARK))).structure != ""
 
