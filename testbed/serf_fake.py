@@ -9,6 +9,7 @@ to a command that comes before auth, and another to its body.
 from __future__ import annotations
 
 import asyncio
+import itertools
 import re
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -128,6 +129,8 @@ class FakeAgent:
         self._member_time = 1
         self._server: asyncio.Server | None = None
         self._lines: set[_Line] = set()
+        self._responders: dict[int, Callable[[bytes], None]] = {}
+        self._query_ids = itertools.count(1)
         self._unsent: dict[str, tuple[str, FakeMember]] = {}
         self._first_unsent_at = 0.0
         self._event_timer: asyncio.TimerHandle | None = None
@@ -281,6 +284,20 @@ class FakeAgent:
         records: list[Body] = [{"Type": "ack", "From": name, "Payload": None}]
         answer = self.handlers[name](payload + b"\n") if name in self.handlers else None
         return [*records, {"Type": "response", "From": name, "Payload": answer}] if answer else records
+
+    def pass_on_query(self, name: str, payload: bytes, lasts_s: float, respond: Callable[[bytes], None]) -> None:
+        """Send a query for the agent's own member to its subscribers. `respond` gets the first response in time."""
+        query_id = next(self._query_ids)
+        self._responders[query_id] = respond
+        asyncio.get_running_loop().call_later(lasts_s, self._responders.pop, query_id, None)
+        self._send_event({"Event": "query", "ID": query_id, "LTime": 1, "Name": name, "Payload": payload})
+
+    def respond(self, query_id: int, payload: bytes) -> str:
+        """Pass on a subscriber's response to a query; return the error."""
+        if query_id not in self._responders:
+            return "No pending queries matching ID"
+        self._responders.pop(query_id)(payload)
+        return ""
 
 
 def _text(raw: object) -> str:
@@ -440,7 +457,10 @@ class _Line:
                 name = _text(body[b"Node"])
                 return "", _coordinate(agent.coordinates.get(name, [0.0] * 8) if name in agent.members else None)
             case "respond":
-                return "No pending queries matching ID", None
+                query_id, payload = body[b"ID"], body[b"Payload"]
+                assert isinstance(query_id, int)
+                assert isinstance(payload, bytes)
+                return agent.respond(query_id, payload), None
             case "leave":
                 agent.end_by_leaving()
         return "", None
@@ -460,6 +480,13 @@ class _Line:
             for record in self._agent.query(name.decode(), payload):
                 self._send(seq, "", record)
         lasts_s = 0 if body[b"Name"] in self._agent.instant_queries else nanoseconds / 1e9
+        own_name = self._agent.own_name
+        if own_name.encode() in names:
+
+            def respond(response: bytes) -> None:
+                self._send(seq, "", {"Type": "response", "From": own_name, "Payload": response})
+
+            self._agent.pass_on_query(_text(body[b"Name"]), payload, lasts_s, respond)
         no_sender: Body = {"From": "", "Payload": None}
         for kind in ("ack", "done"):  # an agent may send hundreds of such acks before the end
             asyncio.get_running_loop().call_later(lasts_s, self._send, seq, "", {"Type": kind, **no_sender})

@@ -1,0 +1,145 @@
+"""New clients, sticky clients and open sessions for one section."""
+
+import asyncio
+import itertools
+import socket
+import struct
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+
+from tests.histories.sections import Section
+from tests.histories.steps import MACHINES
+
+NEW_S = 0.15
+STICKY_S = 0.4
+"""How long a request takes. The next follows at once, so that a cut at any moment fails one."""
+
+QUEUED_CLIENTS = 5
+"""More than the servers of the section with a queue take at once."""
+
+ANSWER_S = 30.0
+MAX_REQUESTS = 5000
+"""For each loop, which so ends by itself."""
+
+_NUMBERS = itertools.count()
+
+
+@dataclass
+class Request:
+    section: Section
+    home: str
+    """The machine that a sticky client has had; empty for a new client."""
+    began_at: float
+    ended_at: float | None = None
+    reached: str = ""
+    """The machine that has answered; empty if the request has failed."""
+
+
+@dataclass
+class Client:
+    address: str
+    cookie: str = ""
+
+    @classmethod
+    def new(cls):
+        number = next(_NUMBERS)
+        return cls(f"127.1.{number // 250 % 250}.{number % 250 + 1}")
+
+
+@dataclass
+class Session:
+    request: Request
+    worker: int
+    task: asyncio.Task
+
+
+class Traffic:
+    """`requests` has those that have ended, in that order."""
+
+    def __init__(self, section, listener):
+        self.section = section
+        self.requests = []
+        self.running = []
+        self.sessions = {}
+        self._listener = listener
+        self._last_client = {}
+        self._tasks = []
+
+    def start(self):
+        loops = [self._new_clients() for _ in range(QUEUED_CLIENTS if self.section.has_queue else 1)]
+        loops += [self._sticky_client(name) for name in MACHINES if self.section.is_sticky]
+        self._tasks = [asyncio.create_task(each) for each in loops]
+
+    async def stop(self):
+        tasks = [*self._tasks, *(each.task for each in self.sessions.values())]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def open_sessions(self, machines, worker):
+        """Have one session on each of these machines, since a server that is idle skips the wait for its requests."""
+        for name, session in list(self.sessions.items()):
+            if session.worker != worker or session.task.done():
+                self.sessions.pop(name).task.cancel()
+        for _ in range(50):
+            if machines <= self.sessions.keys():
+                return
+            request, has_begun = Request(self.section, "", time.monotonic()), asyncio.Event()
+            task = asyncio.create_task(self._exchange(request, Client.new(), "hold", has_begun))
+            await has_begun.wait()
+            if request.reached and request.reached not in self.sessions:
+                self.sessions[request.reached] = Session(request, worker, task)
+            else:
+                task.cancel()
+
+    async def _new_clients(self):
+        for _ in range(MAX_REQUESTS):
+            client = Client.new()
+            if reached := await self._request(client, "", NEW_S):
+                self._last_client[reached] = client
+
+    async def _sticky_client(self, name):
+        """The last new client of a machine comes again and again, also once the machine gets no new ones."""
+        for _ in range(MAX_REQUESTS):
+            if name in self._last_client:
+                await self._request(self._last_client[name], name, STICKY_S)
+            else:
+                await asyncio.sleep(NEW_S)
+
+    async def _request(self, client, home, lasts_s):
+        request = Request(self.section, home, time.monotonic())
+        self.running.append(request)
+        await self._exchange(request, client, str(lasts_s), asyncio.Event())
+        self.running.remove(request)
+        self.requests.append(request)
+        if not request.reached:
+            await asyncio.sleep(lasts_s)
+        return request.reached
+
+    async def _exchange(self, request, client, path, has_begun):
+        writer = None
+        try:
+            with suppress(OSError, TimeoutError, asyncio.IncompleteReadError):
+                async with asyncio.timeout(ANSWER_S):
+                    reader, writer = await asyncio.open_connection(*self._listener, local_addr=(client.address, 0))
+                    writer.write(f"POST /{path} HTTP/1.1\r\nhost: test\r\ncookie: {client.cookie}\r\n\r\n".encode())
+                    lines = (await reader.readuntil(b"\r\n\r\n")).decode().split("\r\n")
+                headers = dict(line.partition(": ")[::2] for line in lines)
+                request.reached = headers.get("x-machine", "")
+                client.cookie = client.cookie or headers.get("set-cookie", "").partition(";")[0]
+                has_begun.set()
+                if path == "hold" and request.reached:
+                    await reader.read()
+            request.ended_at = time.monotonic()
+        finally:
+            has_begun.set()
+            if writer is not None:
+                _reset(writer)
+
+
+def _reset(writer):
+    """End a connection. After an orderly close, HAProxy would keep the session while the response lasts."""
+    with suppress(OSError):
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    writer.transport.abort()

@@ -1,0 +1,60 @@
+"""The application of a machine, and the agent that HAProxy's agent check asks."""
+
+import asyncio
+from contextlib import suppress
+
+from testbed.loopback import free_address
+from testbed.serf_fake import FakeMember
+from tests.histories.sections import AGENT_PORT, APP_PORT
+
+
+class Application:
+    """Answers `/SECONDS` after that time, and `/hold` with a response that never ends.
+
+    It runs on after a leave. Otherwise a request that reaches it would look like any failure.
+    """
+
+    def __init__(self, name):
+        self.name = name
+        self.address = free_address(APP_PORT, AGENT_PORT)
+        self.agent_says = "ready"
+        self._listeners = []
+        self._connections = {}
+
+    def member(self, status, *, has_tag):
+        tags = {"role": "backend", "state": "drain" if has_tag else "ready"}
+        return FakeMember(self.name, self.address, tags=tags, status=status)
+
+    async def start(self):
+        if not self._listeners:
+            handlers = {APP_PORT: self._serve, AGENT_PORT: self._answer_agent_check}
+            self._listeners = [await asyncio.start_server(each, self.address, port) for port, each in handlers.items()]
+
+    async def crash(self):
+        while self._listeners:
+            self._listeners.pop().close()
+        for writer in self._connections.values():
+            writer.transport.abort()
+        await asyncio.gather(*self._connections)
+
+    async def _serve(self, reader, writer):
+        self._connections[asyncio.current_task()] = writer
+        with suppress(OSError, asyncio.IncompleteReadError):
+            if self._listeners:
+                await self._respond(reader, writer)
+        writer.close()
+        del self._connections[asyncio.current_task()]
+
+    async def _respond(self, reader, writer):
+        path = (await reader.readuntil(b"\r\n\r\n")).split()[1].decode().lstrip("/")
+        head = f"HTTP/1.1 200 OK\r\nconnection: close\r\nx-machine: {self.name}\r\n"
+        if path == "hold":
+            writer.write(f"{head}content-length: 2\r\n\r\n.".encode())
+            await reader.read()
+        else:
+            await asyncio.sleep(float(path))
+            writer.write(f"{head}content-length: 0\r\n\r\n".encode())
+
+    async def _answer_agent_check(self, _, writer):
+        writer.write(f"{self.agent_says}\n".encode())
+        writer.close()
