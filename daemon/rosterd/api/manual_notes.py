@@ -9,7 +9,6 @@ from rosterd.model import AdminState, Entry, Status, member_of
 
 if TYPE_CHECKING:
     from rosterd.api import schema
-    from rosterd.reconcile.away_servers import Absence
     from rosterd.report import Report
 
 MAX_LISTED: Final = 100
@@ -27,18 +26,26 @@ def notes_answer(report: Report, name: str = "") -> list[schema.ManualNote]:
             "node": note.node,
             "alive": _is_alive(report.table.entry_of(server)),
             "address": str(note.address),
-            "in_haproxy": _away_server(report, report.away.get((service, server))),
+            "in_haproxy": _away_server(report, service, server),
             "state": _word(note.state),
         }
         for (service, server), note in sorted(notes, key=lambda each: each[0] not in report.away)[:MAX_LISTED]
     ]
 
 
-def _away_server(report: Report, absence: Absence | None) -> schema.AwayServer | None:
+def _away_server(report: Report, service: str, name: str) -> schema.AwayServer | None:
+    absence = report.away.get((service, name))
     if absence is None:
         return None
-    line, for_s = absence.line, max(0.0, -report.age_s(absence.until))
-    return {"id": line.id, "port": line.port, "weight": line.weight, "state": _word(line.state), "for_s": for_s}
+    line = absence.line
+    shown = report.running.backends.get(service, {}).get(name) if report.running else None
+    return {
+        "id": line.id,
+        "port": line.port,
+        "weight": line.weight,
+        "state": _word((shown or line).state),
+        "for_s": max(0.0, -report.age_s(absence.until)),
+    }
 
 
 def _word(state: AdminState) -> Literal["drain", "maint"]:

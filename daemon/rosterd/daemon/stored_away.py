@@ -51,7 +51,7 @@ def _absence(row: Any) -> Absence:  # noqa: ANN401  any JSON value
         address=ip_address(row["address"]),
         port=int(row["port"]),
         weight=int(row["weight"]),
-        state=AdminState(row["state_in_haproxy"]),
+        state=AdminState.MAINT,  # `state_in_haproxy` is for 0.11.0, which may have stored a drain there
         tags={tag: str(value) for tag, value in row["tags"].items()},
         node_tag=str(row["node_tag"]),
     )

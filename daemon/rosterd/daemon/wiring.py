@@ -191,7 +191,8 @@ def build_old_workers(proxy: ProxySettings, reconciler: Reconciler, metrics: Met
 
     def gone() -> frozenset[str]:
         before = time.monotonic() - rollout.last_good_or_candidate.settings.proxy.drain_timeout_s
-        return gone_members(reconciler.membership.table.entries.values(), haproxy.running, before)
+        entries = reconciler.membership.table.entries.values()
+        return gone_members(entries, haproxy.running, before, haproxy.manual.away.kept)
 
     def stops() -> Mapping[str, float]:
         return rollout.last_good_or_candidate.earlier_stops()

@@ -1,8 +1,8 @@
 """Remembers the servers of members that are away with a manual state, for `policy/away.py`. Pure.
 
 - An absence begins when a server has a manual state and its member is not alive, and begins anew with another state.
-- Once no rule keeps that server, its line stays in maintenance, until the absence has lasted `KEEP_S`. A drained
-  server first finishes its requests, since maintenance may cut them.
+- Once no rule keeps that server, its line stays in maintenance, until the absence has lasted `KEEP_S`. It gets
+  there by the steps of a removal, so its requests finish first: see `planning/diff.py`.
 - The line goes with the note of its state, and when the member's tags no longer ask for it.
 - `enable server` ends the absence, and begins a hold.
 """
@@ -58,10 +58,6 @@ class AwayServers:
         return {key: each.line for key, each in self._all.items() if now < each.until}
 
     @property
-    def draining(self) -> list[ServerKey]:
-        return [key for key, each in self.kept.items() if each.line.state is AdminState.DRAIN]
-
-    @property
     def drains_in_maintenance(self) -> frozenset[ServerKey]:
         return frozenset(key for key, each in self.kept.items() if each.line.state is not each.state)
 
@@ -106,15 +102,10 @@ class AwayServers:
             line = _line_in(served, key) or self._last_line(key)
             if line is None or line.weight == 0 or not _may_return_to(key, entry, ports):
                 continue
-            is_same = known is not None and known.state is state
-            absences[key] = self._all[key] if is_same else Absence(replace(line, state=state), state, now)
+            if known is None or known.state is not state:
+                known = Absence(replace(line, state=AdminState.MAINT), state, now)
+            absences[key] = known
         self._all = dict(sorted(absences.items(), key=lambda item: item[1].since))
-
-    def end_drains(self, is_over: Callable[[ServerKey, float], bool]) -> None:
-        """Put the drained servers into maintenance for which `is_over(key, since)` holds."""
-        for key in self.draining:
-            if (absence := self._all.get(key)) and is_over(key, absence.since):
-                self._all[key] = replace(absence, line=replace(absence.line, state=AdminState.MAINT))
 
     def follow(self, before: ServersByBackend, lines: ServersByBackend, away: Container[ServerKey], now: float) -> None:
         """Take a decision that has replaced the lines `before`, and has these `away` servers beside it."""

@@ -222,13 +222,6 @@ class Decider:
                 self._membership.inherit((name,), now)
         states = lasting_states(self.overrides, revision.settings) if revision.settings.policy.stable_addresses else {}
         away.review(states, self.served, self._membership.table, revision.ports, now)
-        away.end_drains(partial(self._has_drained, now=now))
-
-    def _has_drained(self, key: ServerKey, since: float, *, now: float) -> bool:
-        """Return whether a drained server is ready for maintenance, like one that is being removed."""
-        revision, running = self._rollout.last_good_or_candidate, self._haproxy.running
-        is_idle = running is not None and running.sessions.get(key) == 0
-        return is_idle or key[0] in revision.cookies or now >= since + revision.settings.proxy.drain_timeout_s
 
     async def decide(self, revision: ConfigRevision, now: float) -> Outcome:
         """Return the desired state by `revision`. Raises `TemplateError`."""

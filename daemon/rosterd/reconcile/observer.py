@@ -250,8 +250,7 @@ class Observer:
     def query(self) -> str:
         """The commands of a full poll. Session counts cost extra, so they are read only for servers that leave."""
         backends = self._haproxy.running.backends if self._haproxy.running else {}
-        keys = (*self._transitions.departed, *self._haproxy.manual.away.draining)
-        leaving = ((service, backends.get(service, {}).get(name)) for service, name in keys)
+        leaving = ((service, backends.get(service, {}).get(name)) for service, name in self._transitions.departed)
         return observation_of([(service, server.id) for service, server in leaving if server is not None])
 
     async def poll(self, interval_s: float) -> Running | None:

@@ -8,13 +8,13 @@ when the daemon first sees the worker as old. The sessions of a member that has 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from contextlib import suppress
 
 import structlog
 
 from rosterd.errors import ProxyError
-from rosterd.model import Entry, Running, Status, member_of, members_of
+from rosterd.model import Entry, Running, ServerKey, Status, member_of, members_of
 from rosterd.proxy.reload import Master
 from rosterd.proxy.runtime_api.master import SHOW_SESSIONS, Session, by_master, sessions_in
 from rosterd.proxy.runtime_api.stats import SHOW_SERVICES, figures_in
@@ -29,12 +29,16 @@ MAX_COMMANDS = 50
 """Maximum number of commands in one line to HAProxy."""
 
 
-def gone_members(entries: Iterable[Entry], running: Running | None, before: float) -> frozenset[str]:
-    """Return the members that have not been alive since `before`, and that the current worker no longer has."""
+def gone_members(
+    entries: Iterable[Entry], running: Running | None, before: float, away: Container[ServerKey] = ()
+) -> frozenset[str]:
+    """Return the members that have not been alive since `before`, and have at most `away` servers in the worker."""
     if running is None:
         return frozenset()
-    names = (each.name for each in entries if each.status is not Status.ALIVE and each.since <= before)
-    return frozenset(names).difference(*map(members_of, running.backends.values()))
+    names = frozenset(each.name for each in entries if each.status is not Status.ALIVE and each.since <= before)
+    for service, servers in running.backends.items():
+        names -= members_of(name for name in servers if (service, name) not in away)
+    return names
 
 
 class OldWorkers:

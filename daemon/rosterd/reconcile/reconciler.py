@@ -222,7 +222,9 @@ class Reconciler:
         snapshot, served = self.agent.snapshot, self.decider.served
         drains = self.haproxy.manual.away.drains_in_maintenance
         goal = await self._find_goal(now)
-        if self.haproxy.manual.away.drains_in_maintenance != drains or self._removes_by_maintenance(served):
+        still_drains = not drains.isdisjoint(self.planner.transitions.departed)
+        has_other_drains = self.haproxy.manual.away.drains_in_maintenance != drains
+        if still_drains or has_other_drains or self._removes_by_maintenance(served):
             # The next step sets a state, which would hide one that an operator has set since the last poll.
             self.polls.request_now(self._clock())
             await self._poll_haproxy()

@@ -11,6 +11,7 @@ not a difference. A change that this HAProxy cannot take at run time is a reason
 - A new server with a manual state gets its weight in the step after that state, so that no request reaches it.
 - A server is removed in steps: weight 0, maintenance, deletion. The last two wait for its requests to finish, up to the
   drain deadline. Where requests would go on coming at weight 0, maintenance follows at once: see `backend_facts`.
+- An away server takes the same steps, except the deletion, and keeps its weight for `enable server`.
 - A server that is to be removed keeps its traffic while no other one serves and one is about to. Any larger minimum is
   the business of `policy`.
 - An enabled agent check controls weight and state. It is disabled before a server is taken out, since it would undo
@@ -86,7 +87,7 @@ class PlanningContext:
     now: float = 0.0
     drain_s: float = 0.0
     departed: Mapping[ServerKey, float] = field(default_factory=dict)
-    """Since when each undesired server gets no new requests."""
+    """Since when each undesired or away server gets no new requests."""
     unchecked: Mapping[ServerKey, float] = field(default_factory=dict)
     """Since when the first check of a server has been due without beginning."""
     overtaken: Container[ServerKey] = ()
@@ -175,15 +176,7 @@ class RuntimeStep:
             returning = (found[name] for name in forced.get(backend.service, ()) if name in found)
             is_awaited = backend.service in self._context.awaited or any(not each.up for each in returning)
             stay = _stay(backend, found, is_awaited=is_awaited)
-            has_leavers = any(name not in wanted for name in names)
-            by_maintenance = has_leavers and self._leaves_by_maintenance(backend)
-            for name in sorted(stay.union(name for name in names if name in found)):
-                if name in stay:
-                    self.waits.append(Wait(backend.service, name, REPLACEMENT))
-                elif name in wanted:
-                    self._update(backend.service, wanted[name], found[name])
-                else:
-                    self._remove_step(backend.service, found[name], by_maintenance=by_maintenance)
+            self._change_running(backend, found, names, stay)
         self.actions += (RemoveProbe(*key) for key in sorted(self._unused_probes))
         # Additions come last, because they are slow, and a drain is more urgent. Those that serve at once lead them.
         first_addition = len(self.actions)
@@ -191,6 +184,25 @@ class RuntimeStep:
         for addition in additions:
             self._add_new(*addition)
         self.actions[first_addition:first_addition] = self._passed
+
+    def _change_running(
+        self, backend: Backend, found: Mapping[str, RunningServer], names: Collection[str], stay: frozenset[str]
+    ) -> None:
+        """Plan the next step of each of these servers that HAProxy runs. Those that `stay` only wait."""
+        service = backend.service
+        wanted = backend.by_name
+        away = {name for name in names if name in wanted and (service, name) in self._context.departed}
+        has_leavers = bool(away) or any(name not in wanted for name in names)
+        by_maintenance = has_leavers and self._leaves_by_maintenance(backend)
+        for name in sorted(stay.union(name for name in names if name in found)):
+            if name in stay:
+                self.waits.append(Wait(service, name, REPLACEMENT))
+            elif name in away:
+                self._away_step(service, wanted[name], found[name], by_maintenance=by_maintenance)
+            elif name in wanted:
+                self._update(service, wanted[name], found[name])
+            else:
+                self._remove_step(service, found[name], by_maintenance=by_maintenance)
 
     # --- servers to add or to update ----------------------------------------------------------------------------
 
@@ -377,12 +389,26 @@ class RuntimeStep:
 
         return any(each.serves and stays(name) for name, each in self._with_static.get(service, {}).items())
 
+    def _is_past_deadline(self, service: str, name: str) -> bool:
+        context = self._context
+        return context.now >= context.departed.get((service, name), context.now) + context.drain_s
+
+    def _away_step(self, service: str, server: Server, found: RunningServer, *, by_maintenance: bool) -> None:
+        """Take the next step of a removal, but keep the server and its weight."""
+        name = server.name
+        sessions = self._running.sessions.get((service, name))
+        is_over = sessions == 0 or (sessions is not None and self._is_past_deadline(service, name))
+        if found.state is AdminState.DRAIN and not (is_over or by_maintenance):
+            server = replace(server, state=AdminState.DRAIN)  # maintenance may cut its requests
+        self._update(service, server, found)
+        if not is_over:
+            self.waits.append(Wait(service, name, "running requests"))
+        elif sessions:
+            self._act(CutSessions(service, name, sessions))
+
     def _remove_step(self, service: str, server: RunningServer, *, by_maintenance: bool) -> None:
         name = server.name
         sessions = self._running.sessions.get((service, name))
-        is_late = (
-            self._context.now >= self._context.departed.get((service, name), self._context.now) + self._context.drain_s
-        )
         if server.agent is AgentCheck.ON:
             self._disable_agent(service, server)
             self.waits.append(Wait(service, name, "running requests"))
@@ -394,7 +420,7 @@ class RuntimeStep:
             self.waits.append(Wait(service, name, "running requests"))
         elif sessions is None:
             self.waits.append(Wait(service, name, "running requests"))
-        elif sessions > 0 and not is_late:
+        elif sessions > 0 and not self._is_past_deadline(service, name):
             self.waits.append(Wait(service, name, f"{sessions} running requests"))
         else:
             if server.state is not AdminState.MAINT:

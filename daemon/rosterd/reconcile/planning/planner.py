@@ -541,4 +541,5 @@ class Planner:
             self.transitions.forget()
         elif running is not None:
             leaving = with_leaving(outcome.desired, leaving_services(outcome.desired, running, self._text))
-            self.transitions.note(leaving, self._members_only.of(running, self._membership.template_servers), now)
+            of_members = self._members_only.of(running, self._membership.template_servers)
+            self.transitions.note(leaving, of_members, now, outcome.away)

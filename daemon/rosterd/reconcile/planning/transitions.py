@@ -25,7 +25,7 @@ class Transitions:
 
     def __init__(self) -> None:
         self.departed: Mapping[ServerKey, float] = {}
-        """The time since which a server that is not desired gets no new requests."""
+        """The time since which a server that is not desired, or is away, gets no new requests."""
         self.unchecked: Mapping[ServerKey, float] = {}
         """The time since which the first check of a server has been due without beginning, so it may be skipped."""
         self._without_result: Mapping[ServerKey, float] = {}
@@ -34,18 +34,24 @@ class Transitions:
         """The servers with a check in the last batch that added any, in their order."""
         self._queued: Container[ServerKey] = ()
         """The servers that have awaited their first check since a reload."""
+        self._emptied: Container[ServerKey] = ()
+        """The away servers that are in maintenance and have no session left."""
         self.dirty = DirtySet()
 
-    def note(self, desired: Desired, running: Running, now: float) -> None:
-        """Update the times; `running` is without static servers.
+    def note(self, desired: Desired, running: Running, now: float, away: Container[ServerKey] = ()) -> None:
+        """Update the times; `running` is without static servers, and `away` are the away servers among the desired.
 
         The drain time of an undesired server starts only when it gets no new requests.
         """
         self.dirty = self.dirty.after(desired, running)
         departed, unchecked, without_result = {}, {}, {}
         queued = set()
+        emptied = set()
         for key, wanted, server in self.dirty.running:
-            if wanted is None:
+            is_empty = key in self._emptied or running.sessions.get(key) == 0
+            if key in away and is_empty and server.state is AdminState.MAINT:
+                emptied.add(key)
+            elif wanted is None or key in away:
                 serves = server.weight > 0 and server.state is AdminState.READY
                 departed[key] = now if serves else self.departed.get(key, now)
             if awaits_check(server):
@@ -57,6 +63,7 @@ class Transitions:
                 without_result[key] = self._without_result.get(key, now)
         self.departed, self.unchecked, self._without_result = departed, unchecked, without_result
         self._queued = queued
+        self._emptied = emptied
 
     @property
     def overtaken(self) -> frozenset[ServerKey]:
