@@ -37,6 +37,7 @@ from rosterd.policy.inputs import EndpointHistory, StaticEndpoints, serving_stat
 from rosterd.proxy.config_text.node_comments import nodes_in
 from rosterd.proxy.config_text.parser import factors_in
 from rosterd.reconcile.decision_events import log_away, log_check_intervals, log_decision, log_stray_states
+from rosterd.reconcile.inert_lines import inert_lines
 from rosterd.reconcile.manual_notes import lasting_states
 from rosterd.reconcile.planning.outcome import Goal, Outcome, next_decision
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership
@@ -299,6 +300,9 @@ class Decider:
         decide = partial(next_decision, table, revision, view, now, last)
         decision, desired = await self._steps.run(decide, held)
         away = away_lines(decision, table, revision.ports, view)
+        if away and (desired is None or last is None or away != last.away):
+            inert = await inert_lines(away, decision.backends, revision.facts, partial(self._desired, revision))
+            away = away_lines(decision, table, revision.ports, replace(view, away=inert))  # one may track another
         if desired is None or last is None or away != last.away:
             desired = await self._desired(revision, with_away(decision.backends, away))
         return Outcome(table, revision, view, decision, desired, away)
