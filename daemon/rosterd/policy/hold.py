@@ -11,6 +11,8 @@ An autoscaler that ends most machines looks the same, and their addresses get re
 an alive member serves, the guard lets a server go at `max_hold_s` once it has been down for `hold_s`. Its machine is
 written off: it still counts as failed, so that its removal does not end the guard for the servers that answer.
 Servers with a manual state count too, but once only those are left, the guard has nothing to protect, and ends.
+The same holds after `max_hold_s` for a server that something else keeps out, such as its agent check. Not sooner: while
+an operator has disabled a server for a short time, the server that tracks it is still worth keeping.
 
 Without `stable_addresses` a passing check proves nothing, since another program may have got the address. Only a member
 that the agent has not listed yet is held then, for `hold_s`, and there is no guard.
@@ -178,7 +180,8 @@ def isolation(
     away = {service: view.count_for_guard(service, names) for service, names in lost.items()}
     if any(away.values()) and not view.agent_answers:
         return "the local agent does not answer"
-    if any(away.values()) and all((service, name) in view.overrides for service in lost for name in lost[service]):
+    keys = ((service, name) for service in lost for name in lost[service])
+    if any(away.values()) and all(key in view.overrides or key in view.long_out for key in keys):
         return ""
     written_off = Counter(service for service, _ in view.written_off)
     for service in view.served if written_off else away:

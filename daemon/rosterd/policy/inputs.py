@@ -143,6 +143,8 @@ class PolicyInput:
     - `health_score`: the local agent's, 0 (healthy) to 7.
     - `agent_answers`: whether the local agent answers at present.
     - `overrides`: the state that an operator set for a (service, server) on HAProxy.
+    - `long_out`: each (service, server) that has been held for `max_hold_s`, and that is out of the traffic without a
+      manual state; see `is_kept_out`.
     - `away`: the lines that may stay for members that are away with a manual state, oldest first.
     - `enabled`: when an operator ended the manual state of a (service, server) whose member is still away.
     - `damped_until`: the members that flap, with the time at which their damping ends.
@@ -168,6 +170,7 @@ class PolicyInput:
     health_score: int
     agent_answers: bool = True
     overrides: Mapping[ServerKey, AdminState] = field(default_factory=dict)
+    long_out: frozenset[ServerKey] = frozenset()
     away: Mapping[ServerKey, Server] = field(default_factory=dict)
     enabled: Mapping[ServerKey, float] = field(default_factory=dict)
     damped_until: Mapping[str, float] = field(default_factory=dict)
@@ -254,6 +257,18 @@ def counts_as_down(server: RunningServer) -> bool:
         return False  # no check runs
     is_asked_out = server.stopping or not (server.out_by_agent is server.out_by_tracked is AdminState.READY)
     return bool(server.check_failure) or not is_asked_out
+
+
+def is_kept_out(line: Server, running: RunningServer | None) -> bool:
+    """Return whether a server's tags, its agent check's `maint` or the server that it tracks keep it out.
+
+    An agent check's drain does not count: a busy machine may ask for that at any moment.
+    """
+    if line.weight == 0:
+        return True
+    if running is None:
+        return False
+    return running.out_by_agent is AdminState.MAINT or running.out_by_tracked is not AdminState.READY
 
 
 def serving_static(running: Running, checked: Iterable[ServerKey]) -> StaticEndpoints:

@@ -33,7 +33,7 @@ from rosterd.policy import (
 from rosterd.policy.away import away_lines, with_away
 from rosterd.policy.check_interval import Pacer
 from rosterd.policy.guard_memory import GuardMemory
-from rosterd.policy.inputs import EndpointHistory, StaticEndpoints, serving_static, with_nodes
+from rosterd.policy.inputs import EndpointHistory, StaticEndpoints, is_kept_out, serving_static, with_nodes
 from rosterd.proxy.config_text.node_comments import nodes_in
 from rosterd.proxy.config_text.parser import factors_in
 from rosterd.reconcile.decision_events import log_away, log_check_intervals, log_decision, log_stray_states
@@ -262,6 +262,7 @@ class Decider:
             health_score=agent.health_score,
             agent_answers=not agent.reachability.error,
             overrides=self.overrides,
+            long_out=self._kept_out_since(now - limits.max_hold_s),
             away=haproxy.manual.away.lines(now),
             enabled=haproxy.manual.away.enabled,
             damped_until=members.damped_until(limits, now),
@@ -277,6 +278,19 @@ class Decider:
             history=self._history.uses,
             answered=haproxy.answered,
             refused=revision.table.barred,
+        )
+
+    def _kept_out_since(self, before: float) -> frozenset[ServerKey]:
+        """Return the servers that have been held since `before`, and are out of the traffic without a manual state."""
+        if self.decision is None:
+            return frozenset()
+        lines = self.decision.lines
+        running = self._haproxy.running.backends if self._haproxy.running else {}
+        return frozenset(
+            (hold.service, hold.name)
+            for hold in self.decision.held
+            if hold.since <= before
+            if is_kept_out(lines[hold.service][hold.name], running.get(hold.service, {}).get(hold.name))
         )
 
     def _is_missing(self, key: ServerKey) -> bool:
