@@ -64,6 +64,7 @@ class Target:
     name: str
     node: str
     services: tuple[str, ...]
+    has_failed: bool = False
 
     def __str__(self) -> str:
         return "/".join((self.node, *self.services))
@@ -97,7 +98,8 @@ def find_target(path: str, status: schema.Status, members: schema.Members) -> Ta
     if len(found) > 1:
         raise NodeUnknown(f"{name!r} is the name of {len(found)} nodes; {ambiguity_remedy(name, sorted(found))}")
     ((serf_name, node),) = found.items()
-    return Target(serf_name, node, tuple(services))
+    has_failed = any(row["name"] == serf_name and row["status"] == "failed" for row in rows)
+    return Target(serf_name, node, tuple(services), has_failed)
 
 
 def _servers_of(target: Target, status: schema.Status) -> Iterator[tuple[schema.Service, schema.Server]]:
@@ -107,6 +109,11 @@ def _servers_of(target: Target, status: schema.Status) -> Iterator[tuple[schema.
 
 def _has_note(target: Target, status: schema.Status) -> bool:
     return any(target.has(row["service"], row["server"]) for row in status["manual_notes"])
+
+
+def _away_servers(target: Target, status: schema.Status) -> list[ServerKey]:
+    kept = ((row["service"], row["server"]) for row in status["manual_notes"] if row.get("in_haproxy"))
+    return [key for key in kept if target.has(*key)]
 
 
 def _weightless_in(target: Target, status: schema.Status) -> str:
@@ -257,7 +264,12 @@ class LocalCommand:
         """Send what is missing, and return whether HAProxy and the daemon had the state already."""
         states = wanted_states(target, status, state, is_by_reload=self._is_by_reload)
         has_note = False
-        if state is AdminState.READY:
+        away = _away_servers(target, status)
+        if state is AdminState.READY and target.has_failed and (away or not _is_shown(target, states, status)):
+            # Only gossip may have lost the machine. Enable its servers first: ending their notes would remove them.
+            states = {**states, **dict.fromkeys(away, state)}
+            has_note = True
+        elif state is AdminState.READY:
             # Also for a member that is back: its note is not listed, and lasts until HAProxy shows the state.
             has_note = await self._ask(END_NOTES, target) != UNKNOWN.encode() or _has_note(target, status)
         if actions := tuple(_actions(states, await observe(self._haproxy))):
