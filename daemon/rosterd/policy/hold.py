@@ -131,6 +131,9 @@ class HoldRules:
     def _keeps(self, entry: Entry, since: float) -> bool:
         if not self.limits.stable_addresses:
             return not self.may_be_reused(entry)
+        if (self.service, entry.name) in self.view.unreachable:
+            # No check keeps requests from this server, so it stays only if the fault may be this balancer's.
+            return self.guarded and not self.trusts_checks
         if self.guarded or self.now < since + self.limits.hold_s:
             return True
         # Unknown health counts as answering: a HAProxy that is down or hangs proves nothing about its servers.

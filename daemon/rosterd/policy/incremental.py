@@ -168,6 +168,7 @@ def _special(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
     yield from past.view.enabled
     yield from view.enabled
     yield from view.forgotten
+    yield from past.view.unreachable ^ view.unreachable
 
 
 def _held_at(decision: Decision, addresses: Collection[Address]) -> Iterator[ServerKey]:

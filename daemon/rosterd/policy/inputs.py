@@ -140,6 +140,7 @@ class PolicyInput:
     - `served`: the lines of the last decision; at the start, those that HAProxy runs.
     - `answering`: whether the health check of a (service, server) passes. A server whose health is unknown, or whose
       check has no result yet, is absent.
+    - `unreachable`: each held (service, server) without a check to which the daemon cannot connect.
     - `health_score`: the local agent's, 0 (healthy) to 7.
     - `agent_answers`: whether the local agent answers at present.
     - `overrides`: the state that an operator set for a (service, server) on HAProxy.
@@ -168,6 +169,7 @@ class PolicyInput:
     served: ServersByBackend
     answering: Mapping[ServerKey, bool]
     health_score: int
+    unreachable: frozenset[ServerKey] = frozenset()
     agent_answers: bool = True
     overrides: Mapping[ServerKey, AdminState] = field(default_factory=dict)
     long_out: frozenset[ServerKey] = frozenset()

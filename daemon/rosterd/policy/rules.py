@@ -396,6 +396,10 @@ class Minimum:
         self, expired: Sequence[Candidate], wanted: Iterable[Candidate], answering: int
     ) -> list[Candidate]:
         """Return the expired servers of the machines that the service needs. No port replaces one of its machine."""
+        # A dead server without a check would fail its share of the requests, so it stays only as the very last one.
+        reachable = [each for each in expired if (self.service, each.server.name) not in self.view.unreachable]
+        if answering or not all(map(self._is_down, reachable)):
+            expired = reachable
         machines = {member_of(each.server.name) for each in expired}
         held = [each for each in wanted if each.hold and member_of(each.server.name) in machines]
         missing = max(0, self.min_servers - answering + sum(map(self._is_healthy, held)))
@@ -413,10 +417,14 @@ class Minimum:
         return (self.service, candidate.server.name) not in self.view.overrides
 
     def _is_healthy(self, candidate: Candidate) -> bool:
-        return self.view.answering.get((self.service, candidate.server.name)) is True
+        return self._health(candidate) is True
 
     def _is_down(self, candidate: Candidate) -> bool:
-        return self.view.answering.get((self.service, candidate.server.name)) is False
+        return self._health(candidate) is False
+
+    def _health(self, candidate: Candidate) -> bool | None:
+        key = self.service, candidate.server.name
+        return False if key in self.view.unreachable else self.view.answering.get(key)
 
 
 # --- server ids --------------------------------------------------------------------------------------------------

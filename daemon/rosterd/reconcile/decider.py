@@ -20,6 +20,7 @@ from rosterd.errors import TemplateError
 from rosterd.members.table import Table
 from rosterd.model import Address, AdminState, Backend, Change, Desired, Running, ServerKey, members_of
 from rosterd.model.fingerprint import Generation, of_desired
+from rosterd.model.layered import with_changes
 from rosterd.policy import (
     NO_DECISION,
     Decision,
@@ -104,6 +105,8 @@ class Decider:
         """An input, which `daemon/maintenance` owns."""
         self.steering = NO_STEERING
         """An input, which the loop gets from the deploys and watches."""
+        self.unreachable = frozenset[ServerKey]()
+        """An input, which `connect_checks` owns."""
         self._agent = agent
         self._membership = membership
         self._haproxy = haproxy
@@ -253,12 +256,14 @@ class Decider:
             revision.beside(members.balancers, self.own_address).closing(self.in_maintenance).steered(self.steering)
         )
         self._note_history(now)
-        self._guard.see_checks(haproxy.down, now, self._is_missing)
+        down = with_changes(haproxy.down, dict.fromkeys(self.unreachable))
+        self._guard.see_checks(down, now, self._is_missing)
         limits = self._rollout.last_good_or_candidate.settings.policy
         self._override_is_decided = self._guard_overridden
         return revision, PolicyInput(
             served=self.served,
             answering=haproxy.answering,
+            unreachable=self.unreachable,
             health_score=agent.health_score,
             agent_answers=not agent.reachability.error,
             overrides=self.overrides,

@@ -49,6 +49,7 @@ from rosterd.reconcile.away_servers import has_gone_with_state
 from rosterd.reconcile.catalog import Catalog
 from rosterd.reconcile.claims_file import ClaimsFile
 from rosterd.reconcile.config_updater import ConfigUpdater
+from rosterd.reconcile.connect_checks import ConnectChecks
 from rosterd.reconcile.decider import Decider
 from rosterd.reconcile.decision_events import log_staleness
 from rosterd.reconcile.features import Certificates, TrafficSteering
@@ -191,6 +192,7 @@ class Reconciler:
             socket=deps.runtime, membership=membership, own_check=deps.own_check, changed=self._poll_at_once
         )
         self.first_checks = FirstChecks(deps.first_check, self.wakeup.set, clock)
+        self.connect_checks = ConnectChecks(deps.first_check, partial(self.wake, "poll"))
         self.unauthorized = UnauthorizedChecks(deps.runtime, rollout.newest.settings.proxy.state_dir, deps.writers)
         self.updater = RuntimeUpdater(deps.runtime, metrics)
         self.config_updater = ConfigUpdater(
@@ -356,6 +358,7 @@ class Reconciler:
             self.observer.review_notes(self.rollout.last_good_or_candidate, self.decider.served)
         self.decider.review_away(now)
         self._steer(now)
+        self.decider.unreachable = self.connect_checks.unreachable
         # Only a running HAProxy can try a candidate. One that is about to start gets what is known to work.
         revision = self.rollout.in_force(now) if self.haproxy.running else self.rollout.last_good_or_candidate
         try:
@@ -404,6 +407,7 @@ class Reconciler:
         goal = await self.decider.goal(outcome, now)
         if (proven := goal.proven) is not None:
             self.decider.commit(proven)
+            self.connect_checks.update_from(proven)
             with self._logging_overrides():
                 self.observer.note_desired(proven)
                 for service, name in proven.view.forgotten:  # a manual state becomes a note only as its server goes
@@ -662,6 +666,7 @@ class Reconciler:
             self.overdue.close()
             self.heirs.close()
             self.first_checks.cancel()
+            self.connect_checks.close()
             await self.config_updater.close()
 
     async def _reconcile_guarded(self, stopped: asyncio.Task[bool]) -> float:

@@ -139,7 +139,7 @@ class _Anonymizer:
                 ("answering", "answered", "by_hand", "refused", "served", "decided"), (self._server, _same)
             ),
             **dict.fromkeys(("forgotten", "written_off", "down_since", "enabled"), (self._server, _same)),
-            **dict.fromkeys(("long_out",), (self._server, _same)),
+            **dict.fromkeys(("long_out", "unreachable"), (self._server, _same)),
             "members": (self._name, self._entry),
             "template_servers": (self._server, self._id),
             "serving_static": (self._server, lambda endpoint: endpoint and [self._address(endpoint[0]), endpoint[1]]),

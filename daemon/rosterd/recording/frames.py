@@ -103,6 +103,7 @@ def _values(moment: TimedDecision) -> Mapping[str, _Values]:
         "members": outcome.table.entries,
         "answering": view.answering,
         "answered": answered if isinstance(answered, Mapping) else {},
+        "unreachable": dict.fromkeys(view.unreachable, True),
         "by_hand": view.overrides,
         "long_out": dict.fromkeys(view.long_out, True),
         "enabled": view.enabled,
@@ -256,6 +257,7 @@ def inputs_of(state: State, now: float) -> Inputs:
     view = PolicyInput(
         served=lines_of(state, "served"),
         answering=dict(pairs("answering")),
+        unreachable=frozenset(key for key, _ in pairs("unreachable")),
         health_score=facts["health_score"],
         agent_answers=facts["agent_answers"],
         overrides={key: AdminState(value) for key, value in pairs("by_hand")},
