@@ -409,7 +409,11 @@ class RuntimeStep:
     def _remove_step(self, service: str, server: RunningServer, *, by_maintenance: bool) -> None:
         name = server.name
         sessions = self._running.sessions.get((service, name))
-        if server.agent is AgentCheck.ON:
+        if server.agent is AgentCheck.ON and server.out_by_agent is AdminState.MAINT:
+            self._act(DisableAgent(service, name))
+            self._take_out(service, name)  # if that maintenance ended, its sticky clients would return
+            self.waits.append(Wait(service, name, "running requests"))
+        elif server.agent is AgentCheck.ON:
             self._disable_agent(service, server)
             self.waits.append(Wait(service, name, "running requests"))
         elif by_maintenance and server.state is not AdminState.MAINT:
