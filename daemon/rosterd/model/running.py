@@ -182,6 +182,8 @@ class Running:
     """The servers of each backend as HAProxy listed them at the last poll of all servers."""
     started_at: str = field(default="", compare=False)
     """The worker's start, as HAProxy prints it."""
+    queued: Mapping[str, int] = field(default_factory=dict)
+    """The number of requests that wait for any server of each backend; empty if it was not read."""
 
     @property
     def worker(self) -> str:

@@ -32,12 +32,19 @@ from rosterd.model.layered import changed_keys
 from rosterd.model.running import CheckFailure
 from rosterd.policy import ServersByBackend
 from rosterd.proxy.reload import Master
-from rosterd.proxy.runtime_api.stats import MAX_STAT_QUERIES, counters_in, status_question, statuses_in
+from rosterd.proxy.runtime_api.stats import (
+    MAX_STAT_QUERIES,
+    SHOW_BACKEND_STAT,
+    counters_in,
+    status_question,
+    statuses_in,
+)
 from rosterd.proxy.runtime_api.worker import MAX_ASKED, PartialQuery, observation_of
 from rosterd.proxy.socket import HAProxySocket, observe
 from rosterd.reconcile.journal import Journal
 from rosterd.reconcile.manual_notes import lasting_states
 from rosterd.reconcile.overload import Overload
+from rosterd.reconcile.planning.diff import QUEUE
 from rosterd.reconcile.planning.outcome import Outcome
 from rosterd.reconcile.planning.transitions import Transitions
 from rosterd.reconcile.state import AgentState, HAProxyState, Membership, Silence
@@ -133,6 +140,8 @@ class PollSchedule:
         self._partial_took_s = 0.0
         self._is_partial = False
         self._awaited: tuple[ServerKey, ...] = ()
+        self.awaits_queue = False
+        """Whether a step waits for a backend's queue, which only a full poll can read."""
 
     def servers(self, running: Running | None, now: float) -> PartialQuery | None:
         """Return the query for the awaited servers; None for a full poll."""
@@ -143,6 +152,7 @@ class PollSchedule:
     ) -> PartialQuery | None:
         """Await `waits` from now on, and return the query that reads back `actions`; None for a full poll."""
         self._awaited = tuple((wait.service, wait.name) for wait in waits)
+        self.awaits_queue = any(wait.what == QUEUE for wait in waits)
         query = self._partial_query(running, actions)
         self._is_partial = query is not None
         return query
@@ -194,7 +204,7 @@ class PollSchedule:
         self._request_full(now + max(seconds, 0.0 if is_cheap else _pause_s(self._full_took_s, 1 / MAX_IDLE_SHARE)))
 
     def _partial_query(self, running: Running | None, actions: Sequence[Action] = ()) -> PartialQuery | None:
-        if running is None or self._has_few_servers(running) or len(actions) > MAX_ASKED:
+        if running is None or self._has_few_servers(running) or len(actions) > MAX_ASKED or self.awaits_queue:
             return None
         return PartialQuery.of(running, self._awaited, actions)
 
@@ -251,7 +261,9 @@ class Observer:
         """The commands of a full poll. Session counts cost extra, so they are read only for servers that leave."""
         backends = self._haproxy.running.backends if self._haproxy.running else {}
         leaving = ((service, backends.get(service, {}).get(name)) for service, name in self._transitions.departed)
-        return observation_of([(service, server.id) for service, server in leaving if server is not None])
+        ids = [(service, server.id) for service, server in leaving if server is not None]
+        query = observation_of(ids)
+        return f"{query};{SHOW_BACKEND_STAT}" if ids and self._schedule.awaits_queue else query
 
     async def poll(self, interval_s: float) -> Running | None:
         """Return what HAProxy runs, or None if it does not respond, and schedule the next poll."""

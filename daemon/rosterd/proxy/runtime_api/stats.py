@@ -17,6 +17,7 @@ from rosterd.model.running import CheckFailure, ProbeResult
 from rosterd.proxy.runtime_api.responses import check_ending, garbled, number
 
 SHOW_SERVER_STAT = "show stat -1 4 -1"
+SHOW_BACKEND_STAT = "show stat -1 2 -1"
 
 _TEXT, _NUMBER, _SKIPPED = "([^,\n]*+)", "([0-9]{1,19})", "[^,\n]*+"
 """The cells of a row: a text that is read, a number, and a cell that is not read."""
@@ -26,6 +27,14 @@ def parse_sessions(text: str) -> Mapping[ServerKey, int]:
     """Return the current requests of each (service, server) in `show stat`, queued ones included."""
     rows = stat_rows(SHOW_SERVER_STAT, text, texts=("pxname", "svname"), numbers=("qcur", "scur"))
     return {(service, server): int(queued) + int(running) for service, server, queued, running in rows}
+
+
+def parse_queues(text: str) -> Mapping[str, int]:
+    """Return the length of the queue of each backend that has a row of its own in `show stat`."""
+    if ",BACKEND," not in text:
+        return {}
+    rows = stat_rows(SHOW_BACKEND_STAT, text, texts=("pxname", "svname"), numbers=("qcur",))
+    return {backend: int(queued) for backend, name, queued in rows if name == "BACKEND"}
 
 
 def stat_rows(command: str, text: str, *, texts: Sequence[str], numbers: Sequence[str]) -> Iterator[tuple[str, ...]]:

@@ -32,6 +32,7 @@ from rosterd.proxy.runtime_api.stats import (
     FAILURES_BY_NAME,
     PASSED_NAMES,
     SHOW_SERVER_STAT,
+    parse_queues,
     parse_sessions,
     probe_result,
 )
@@ -87,6 +88,7 @@ def parse_observation(text: str) -> Running:
         structure=structure_of(info),
         backends=state.backends,
         sessions=parse_sessions(stat_text) if stat_text.strip() else {},
+        queued=parse_queues(stat_text),
         stopping=info.stopping,
         started_at=info.started_at,
         checking=state.checking,
@@ -232,7 +234,13 @@ class PartialQuery:
             gone = [name for of, name in self.ids if of == service and name not in changes]
             backends[service] = with_changes(backends.get(service, {}), changes, gone)
         return replace(
-            before, backends=backends, sessions=sessions, stopping=info.stopping, checking=None, probes=probes
+            before,
+            backends=backends,
+            sessions=sessions,
+            queued={},
+            stopping=info.stopping,
+            checking=None,
+            probes=probes,
         )
 
 

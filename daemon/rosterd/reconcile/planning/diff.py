@@ -11,6 +11,7 @@ not a difference. A change that this HAProxy cannot take at run time is a reason
 - A new server with a manual state gets its weight in the step after that state, so that no request reaches it.
 - A server is removed in steps: weight 0, maintenance, deletion. The last two wait for its requests to finish, up to the
   drain deadline. Where requests would go on coming at weight 0, maintenance follows at once: see `backend_facts`.
+- The last server of a member that has left keeps its weight while the backend has a queue, up to the drain deadline.
 - An away server takes the same steps, except the deletion, and keeps its weight for `enable server`.
 - A server that is to be removed keeps its traffic while no other one serves and one is about to. Any larger minimum is
   the business of `policy`.
@@ -69,6 +70,7 @@ FIRST_CHECK = "its first check"
 OWN_CHECK = "its first check, by rosterd"
 REPLACEMENT = "another server to take its traffic"
 NEXT_STEP = "the next step"
+QUEUE = "the requests in the backend's queue"
 
 MAX_SLICED_SHARE = 0.1
 """New servers up to this share of a backend are added over several steps. More come at once, by a reload: if they
@@ -88,6 +90,8 @@ class PlanningContext:
     drain_s: float = 0.0
     departed: Mapping[ServerKey, float] = field(default_factory=dict)
     """Since when each undesired or away server gets no new requests."""
+    may_serve_queue: Container[ServerKey] = ()
+    """Those of them that may go on serving a queue; see `Outcome.may_serve_queue`."""
     unchecked: Mapping[ServerKey, float] = field(default_factory=dict)
     """Since when the first check of a server has been due without beginning."""
     overtaken: Container[ServerKey] = ()
@@ -201,6 +205,8 @@ class RuntimeStep:
                 self._away_step(service, wanted[name], found[name], by_maintenance=by_maintenance)
             elif name in wanted:
                 self._update(service, wanted[name], found[name])
+            elif self._is_needed_for_queue(backend, found[name]):
+                self.waits.append(Wait(service, name, QUEUE))
             else:
                 self._remove_step(service, found[name], by_maintenance=by_maintenance)
 
@@ -380,8 +386,19 @@ class RuntimeStep:
         service, facts = backend.service, self._context.facts.get(backend.service)
         if service in self._context.cookies:
             return True
-        if facts is None or not facts.leaves_by_maintenance:
+        return facts is not None and facts.leaves_by_maintenance and self._has_successor(backend)
+
+    def _is_needed_for_queue(self, backend: Backend, server: RunningServer) -> bool:
+        """Return whether a leaving server is the only one that could take the requests which wait in the backend."""
+        service = backend.service
+        if (service, server.name) not in self._context.may_serve_queue or not server.serves:
             return False
+        may_have_queue = self._running.queued.get(service) != 0  # it is read only from now on
+        return may_have_queue and not self._is_past_deadline(service, server.name) and not self._has_successor(backend)
+
+    def _has_successor(self, backend: Backend) -> bool:
+        """Return whether a server that stays in the backend gets requests."""
+        service = backend.service
 
         def stays(name: str) -> bool:
             wanted = backend.by_name.get(name)

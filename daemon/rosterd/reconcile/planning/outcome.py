@@ -9,7 +9,7 @@ from operator import attrgetter
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.template_types import ProxyView, Variables
 from rosterd.members.table import Table
-from rosterd.model import Desired, Server, ServerKey
+from rosterd.model import Desired, Server, ServerKey, Status
 from rosterd.model.layered import changed_keys
 from rosterd.policy import Decision, PolicyInput, ServersByBackend, decide
 from rosterd.policy.incremental import Past, decide_changes
@@ -36,6 +36,17 @@ class Outcome:
 
     def with_desired(self, desired: Desired) -> Outcome:
         return self if desired is self.desired else replace(self, desired=desired)
+
+    def may_serve_queue(self, key: ServerKey) -> bool:
+        """Return whether a removed server's backend can have a queue, and its address still leads to its machine."""
+        service, name = key
+        facts = self.revision.facts.get(service)
+        if facts is None or not facts.maxconn or not self.revision.settings.policy.stable_addresses:
+            return False
+        entry = self.table.entry_of(name)
+        if entry is None or entry.subject is None or entry.status not in (Status.LEAVING, Status.LEFT):
+            return False
+        return entry.subject.address not in self.table.alive_at
 
     def detour_variables(self) -> Variables:
         """Return the variables of the detour: the same configuration with the runtime socket at another path.

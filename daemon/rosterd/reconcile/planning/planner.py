@@ -521,6 +521,7 @@ class Planner:
             seen=PlanningContext(
                 now,
                 departed=transitions.departed,
+                may_serve_queue=frozenset(filter(outcome.may_serve_queue, transitions.departed)),
                 unchecked=transitions.unchecked,
                 overtaken=transitions.overtaken,
                 lost=worker.lost_checks,

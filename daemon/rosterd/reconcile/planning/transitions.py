@@ -53,7 +53,9 @@ class Transitions:
                 emptied.add(key)
             elif wanted is None or key in away:
                 serves = server.weight > 0 and server.state is AdminState.READY
-                departed[key] = now if serves else self.departed.get(key, now)
+                # Under steady load a queue never ends, so the time for which the last leaver serves it counts too.
+                has_queue = bool(running.queued.get(key[0]))
+                departed[key] = now if serves and not has_queue else self.departed.get(key, now)
             if awaits_check(server):
                 if key in self._queued and not server.check_off:
                     queued.add(key)
