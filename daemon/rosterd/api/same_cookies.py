@@ -1,6 +1,7 @@
 """Finds servers of different members with one `cookie`, as clones have with `cookie {{ server.node }}`.
 
-HAProxy sends all clients with that cookie to the first of them. The servers of one member may share a cookie.
+HAProxy sends all clients with that cookie to the first of them. The servers of one member may share a cookie,
+and so may a `backup`, which takes over the clients of the server that it stands in for.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from rosterd.api import schema
 from rosterd.members.table import Table
 from rosterd.model import ServerKey, Status, members_of
 from rosterd.model.layered import changed_keys, with_changes
-from rosterd_node.shared.server_keywords import value_of
+from rosterd_node.shared.server_keywords import is_on, value_of
 
 MAX_LISTED: Final = 20
 
@@ -49,7 +50,9 @@ class CookieIndex:
 
 
 def _cookie_in(options: Sequence[str]) -> str:
-    return value_of("cookie", options).strip("\"'") if "cookie" in options else ""
+    if "cookie" not in options or is_on("backup", options):
+        return ""
+    return value_of("cookie", options).strip("\"'")
 
 
 def _updated(known: SharedCookies, changes: Mapping[_Cookie, set[str]], least: int) -> SharedCookies:
