@@ -5,6 +5,7 @@ import os
 import sys
 import tempfile
 from concurrent.futures import ProcessPoolExecutor
+from fnmatch import fnmatch
 from functools import partial
 from pathlib import Path
 
@@ -20,7 +21,7 @@ def chosen_histories():
     randoms = map(random_history, range(int(first), int(last or first) + 1))
     histories = dict.fromkeys((*KNOWN_FAULTS.values(), *all_pairs(), *randoms))
     wanted = os.environ.get("ONLY", "").split()
-    return [each for each in histories if not wanted or any(part in str(each) for part in wanted)]
+    return [each for each in histories if not wanted or any(fnmatch(str(each), pattern) for pattern in wanted)]
 
 
 def main():

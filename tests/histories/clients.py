@@ -2,8 +2,6 @@
 
 import asyncio
 import itertools
-import socket
-import struct
 import time
 from contextlib import suppress
 from dataclasses import dataclass
@@ -82,16 +80,15 @@ class Traffic:
         for name, session in list(self.sessions.items()):
             if session.worker != worker or session.task.done():
                 self.sessions.pop(name).task.cancel()
+        path = f"hold/{self.section.name}/{worker}"
         for _ in range(50):
             if machines <= self.sessions.keys():
                 return
             request, has_begun = Request(self.section, "", time.monotonic()), asyncio.Event()
-            task = asyncio.create_task(self._exchange(request, Client.new(), "hold", has_begun))
+            task = asyncio.create_task(self._exchange(request, Client.new(), path, has_begun))
             await has_begun.wait()
-            if request.reached and request.reached not in self.sessions:
+            if request.ended_at is None:
                 self.sessions[request.reached] = Session(request, worker, task)
-            else:
-                task.cancel()
 
     async def _new_clients(self):
         for _ in range(MAX_REQUESTS):
@@ -128,18 +125,11 @@ class Traffic:
                 headers = dict(line.partition(": ")[::2] for line in lines)
                 request.reached = headers.get("x-machine", "")
                 client.cookie = client.cookie or headers.get("set-cookie", "").partition(";")[0]
-                has_begun.set()
-                if path == "hold" and request.reached:
+                if "x-held" in headers:
+                    has_begun.set()
                     await reader.read()
             request.ended_at = time.monotonic()
         finally:
             has_begun.set()
             if writer is not None:
-                _reset(writer)
-
-
-def _reset(writer):
-    """End a connection. After an orderly close, HAProxy would keep the session while the response lasts."""
-    with suppress(OSError):
-        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-    writer.transport.abort()
+                writer.close()

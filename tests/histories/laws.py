@@ -265,7 +265,12 @@ def fault_during(request, change):
     """Return which law a request breaks while the balancer follows a step; "" if none."""
     section, before, after = request.section, change.before, change.after
     was_running = request.began_at < change.began_at
-    if not request.reached and was_running and change.step.kind == "leave" and not before.may_fail(section, request.home):
+    if (
+        not request.reached
+        and was_running
+        and change.step.kind == "leave"
+        and not before.may_fail(section, request.home)
+    ):
         return "law 1: a running or queued request is cut"
     if not fault_of(request, before) or not fault_of(request, after):
         return ""

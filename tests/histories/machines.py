@@ -9,7 +9,7 @@ from tests.histories.sections import AGENT_PORT, APP_PORT
 
 
 class Application:
-    """Answers `/SECONDS` after that time, and `/hold` with a response that never ends.
+    """Answers `/SECONDS` after that time, and one `/hold/NAME` of each name with a response that never ends.
 
     It runs on after a leave. Otherwise a request that reaches it would look like any failure.
     """
@@ -20,6 +20,7 @@ class Application:
         self.agent_says = "ready"
         self._listeners = []
         self._connections = {}
+        self._held = set()
 
     def member(self, status, *, has_tag):
         tags = {"role": "backend", "state": "drain" if has_tag else "ready"}
@@ -48,11 +49,15 @@ class Application:
     async def _respond(self, reader, writer):
         path = (await reader.readuntil(b"\r\n\r\n")).split()[1].decode().lstrip("/")
         head = f"HTTP/1.1 200 OK\r\nconnection: close\r\nx-machine: {self.name}\r\n"
-        if path == "hold":
-            writer.write(f"{head}content-length: 2\r\n\r\n.".encode())
-            await reader.read()
+        if path.startswith("hold/") and path not in self._held:
+            writer.write(f"{head}x-held: yes\r\ncontent-length: 2\r\n\r\n.".encode())
+            self._held.add(path)
+            try:
+                await reader.read()
+            finally:
+                self._held.remove(path)
         else:
-            await asyncio.sleep(float(path))
+            await asyncio.sleep(0 if path in self._held else float(path))
             writer.write(f"{head}content-length: 0\r\n\r\n".encode())
 
     async def _answer_agent_check(self, _, writer):

@@ -37,7 +37,11 @@ def broken_laws(history, folder, program=()):
 def faults_in(history, folder, program):
     """Return the broken laws, or why the history could not be run to its end."""
     try:
-        return broken_laws(history, Path(tempfile.mkdtemp(dir=folder)), program)
+        return broken_laws(
+            history,
+            Path(tempfile.mkdtemp(prefix=history.file[:3] + history.name.replace(",", "-")[:40], dir=folder)),
+            program,
+        )
     except (AssertionError, TimeoutError, OSError) as error:
         return [f"it could not be run: {error!r:.300}"]
 
