@@ -477,7 +477,9 @@ class Planner:
         if planned.plan is None:
             return False
         converged, self._converged = self._converged, None
-        return converged == desired
+        # A disabled machine that leaves keeps its line, and yet begins the steps of a removal.
+        has_leavers = any(name in desired.lines.get(service, ()) for service, name in self.transitions.departed)
+        return converged == desired and not has_leavers
 
     def expect_new_worker(self) -> None:
         """A new worker differs for a moment, which is no drift."""
