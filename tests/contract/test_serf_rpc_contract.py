@@ -379,12 +379,11 @@ async def test_keys_are_installed_used_removed_and_listed(encrypted: SerfAgent) 
         assert (await agent.list_keys()).keys == {new: 1}
 
 
-async def test_query_yields_acknowledgements_and_answers_as_they_arrive(encrypted: SerfAgent) -> None:
+async def test_query_yields_acknowledgements_and_answers_as_they_arrive(wire: Wire, agent: Agent) -> None:
     """Other calls are possible meanwhile."""
     async with AsyncExitStack() as stack:
-        asking, answering = [
-            await stack.enter_async_context(connect(encrypted.rpc_address, deadlines=PATIENT)) for _ in range(2)
-        ]
+        asking = agent
+        answering = await stack.enter_async_context(connect(wire.rpc_address, auth_key=KEY, deadlines=PATIENT))
         queries = await stack.enter_async_context(answering.stream("query:load"))
 
         async def answer() -> None:

@@ -151,7 +151,7 @@ def _with_held(concerned: Mapping[str, set[str]], decision: Decision) -> Mapping
 
 
 def _special(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
-    """Yield the servers that each decision examines again: spare, excluded, forgotten, or set by an operator."""
+    """Yield the servers that each decision examines again: spare, excluded, unreachable, or set by an operator."""
     decision = past.decision
     yield from ((hold.service, hold.name) for hold in decision.loose_holds)
     for category, exclusions in decision.excluded.items():
@@ -168,7 +168,8 @@ def _special(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
     yield from past.view.enabled
     yield from view.enabled
     yield from view.forgotten
-    yield from past.view.unreachable ^ view.unreachable
+    yield from past.view.unreachable
+    yield from view.unreachable
 
 
 def _held_at(decision: Decision, addresses: Collection[Address]) -> Iterator[ServerKey]:

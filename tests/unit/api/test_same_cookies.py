@@ -24,3 +24,11 @@ def test_only_two_alive_members_in_one_backend_count():
     assert groups(index, web_a_1="x", web_a_2="x") == []
     assert groups(index, web_a_1="x", web_a_2="x", web_b_1="x") == [("web", ["a", "b"])]
     assert (groups(index), index.shared) == ([], {})
+
+
+def test_standby_may_share_a_cookie():
+    index = CookieIndex()
+    deque(index.follow({("web", "a"): ("cookie", "x"), ("web", "b"): ("cookie", "x", "backup")}))
+    assert index.shared == {}
+    deque(index.follow({("web", "a"): ("cookie", "x"), ("web", "b"): ("backup", "cookie", "x", "no-backup")}))
+    assert index.shared == {("web", "x"): {"a", "b"}}

@@ -128,6 +128,8 @@ def random_event(rng: Random) -> Event:
             health_score=[0, 0, LIMITS.guard_health_score],
             guard_overridden=[True, False],
             forgotten=[frozenset(("nodes", name) for name in names(1))],
+            unreachable=[frozenset(("nodes", name) for name in names(2))],
+            long_out=[frozenset(("nodes", name) for name in names(4))],
             overrides=[{(rng.choice(services), name): rng.choice(states) for name in names(2)}],
             damped_until=[{name: rng.choice([5.0, 1e6]) for name in names(2)}],
             strictly_damped_until=[{name: rng.choice([5.0, 1e6]) for name in names(2)}],

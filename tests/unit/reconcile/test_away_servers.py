@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import pytest
+from structlog.testing import capture_logs
 
 from rosterd.daemon.stored_away import away_fields, kept_in
 from rosterd.daemon.wiring import _forget
@@ -16,12 +17,14 @@ from rosterd.policy import decide
 from rosterd.policy.away import MAX_AWAY_SERVERS, away_lines
 from rosterd.policy.candidates import Ports
 from rosterd.reconcile.away_servers import KEEP_S
+from rosterd.reconcile.old_workers import gone_members
 from rosterd.recording.frames import FrameEncoder, TimedDecision, advanced, inputs_of, json_of
 from rosterd.settings import ServiceSettings
 from tests.simulation.laws import serving
-from tests.simulation.manner import DECLARED, RELOADING, Manner
+from tests.simulation.manner import DECLARED, RELOADING, TEMPLATE, Manner
 from tests.simulation.world import Node, World, world
 from tests.support.deciding import HOLD, LONGEST, NODES, VIEW, Balancer, web
+from tests.support.loop import blueprint
 
 READY, DRAIN, MAINT = AdminState.READY, AdminState.DRAIN, AdminState.MAINT
 POLLS = {"observe_interval_s": 10.0}
@@ -94,6 +97,37 @@ async def test_server_stays_for_an_hour_and_then_the_note_applies(fleet, state, 
     assert fleet.state() is None
     await fleet.gossip(status="alive")
     assert fleet.state() is AdminState(state)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_kept"),
+    [
+        ("    balance", "    # {{ service.name }} has no further line\n    balance", True),
+        ("    balance", "    acl known src ::1 {{ service.servers | join(' ', 'address') }}\n    balance", False),
+        ("'maint' }}", "'maint' }}{{ ' backup' if not loop.first }}", False),
+        ("    balance", "    cookie S insert\n    option persist\n    balance", False),
+    ],
+)
+async def test_server_is_kept_only_where_its_line_is_inert(fleet, old, new, is_kept):
+    fleet.balancer.loop.rollout.propose(blueprint(PLAIN.settings, template=TEMPLATE.replace(old, new)))
+    await fleet.leave_with("maint")
+    assert (fleet.state(), list(fleet.report.manual_notes)) == (MAINT if is_kept else None, [KEY])
+    await fleet.gossip(status="alive")
+    assert fleet.state() is MAINT
+
+
+async def test_leave_of_a_disabled_machine_is_no_drift(fleet):
+    """Its line stays the same, and the daemon begins to wait for its sessions."""
+    with capture_logs() as events:
+        await fleet.leave_with("maint")
+    assert "proxy.drifted" not in [each["event"] for each in events]
+
+
+async def test_old_workers_close_the_sessions_of_an_away_server(fleet):
+    await fleet.leave_with("drain")
+    report = fleet.report
+    assert gone_members(report.table.entries.values(), report.running, report.now) == set()
+    assert gone_members(report.table.entries.values(), report.running, report.now, report.away) == {"web-1"}
 
 
 async def test_hour_begins_with_a_state_that_comes_after_the_failure(fleet):

@@ -193,6 +193,16 @@ async def test_server_that_its_tags_keep_out_goes(fleet):
     assert servers(fleet) == (SURVIVORS | ENDED) - {"web-3"}
 
 
+async def test_guard_ends_at_the_longest_hold_when_only_drained_servers_are_left(fleet):
+    fleet.cluster.failures.clear()
+    for name in ENDED:
+        fleet.cluster.change(name, tags=(("state", "drain"),))
+    await gossip(fleet, LONGEST - 2 * SOON_S)
+    assert guard(fleet)
+    await fleet.pass_time(2 * SOON_S)
+    assert (servers(fleet), guard(fleet)) == (SURVIVORS, "")
+
+
 @pytest.mark.parametrize("disabled", [{"web-3"}, ENDED])
 async def test_guard_ends_when_only_servers_with_a_manual_state_are_left(fleet, disabled):
     (balancer,) = fleet.balancers
