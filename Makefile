@@ -1,7 +1,7 @@
 # Each target does its own set-up first; where all is in place that takes no time.
 .DEFAULT_GOAL := help
 suites := test unit processes scenarios examples packaging compat e2e faults apps pairs monitoring machines browser bench-smoke
-.PHONY: $(suites) test-all times coverage help help-all setup demo simulate images matrix haproxy serf soak fresh lint audit docs mutants bench logs lock dist deb release machine-debs clean
+.PHONY: $(suites) test-all times coverage help help-all setup demo simulate histories images matrix haproxy serf soak fresh lint audit docs mutants bench logs lock dist deb release machine-debs clean
 MAKEFLAGS += --no-builtin-rules --no-print-directory
 # haproxy lies in sbin, which is not in every user's PATH.
 export PATH := $(PATH):/usr/local/sbin:/usr/sbin:/sbin
@@ -49,7 +49,7 @@ test: options = --forks=8
 unit: ## Run the tests that start no other program of the product
 unit: options = --forks=3
 
-process_folders := tree contract integration scenarios examples faults fuzz compat apps monitoring pairs twins page packaging
+process_folders := tree contract integration scenarios examples faults fuzz compat apps monitoring pairs twins histories page packaging
 process_levels := faults apps monitoring browser
 processes: ## Run all tests that start programs, but no containers, in one session; some need root
 processes: level = $(process_levels)
@@ -94,6 +94,13 @@ monitoring: options = $(M)
 matrix: ## Run suites and demo on each HAProxy from 2.6 to 3.4 (VERSIONS="2.6 3.4", SUITES="contract demo", MATRIX_REPORT=FILE)
 	@compose/setup matrix
 	$(call attended,.venv/bin/python -m tools.matrix)
+
+histories: ## Hold histories of machines to the six laws (VERSIONS="2.6 3.0 3.2", SEEDS=1-12, RELEASE=commit, T as for a suite)
+	@compose/setup matrix
+	@for version in $(or $(VERSIONS),2.6 3.0 3.2); do \
+	    haproxy=$$(.venv/bin/python -m testbed.programs.fetch haproxy $$version) && \
+	    HAPROXY=$$haproxy .venv/bin/python -m pytest -o testpaths='tests/histories' -n 10 --dist worksteal $(T) || exit; \
+	done
 
 haproxy: ## Bring one HAProxy into .programs and print its path (VERSION=2.6, 2.8, 3.0, 3.2 or 3.4)
 	@compose/setup matrix

@@ -14,7 +14,8 @@ STICKY_S = 0.4
 """How long a request takes. The next follows at once, so that a cut at any moment fails one."""
 
 QUEUED_CLIENTS = 5
-"""More than the servers of the section with a queue take at once."""
+"""More than the servers of the section with a queue take at once. They come in bursts: while a queue never ends,
+HAProxy gives nothing to a server that is put back."""
 
 ANSWER_S = 30.0
 MAX_REQUESTS = 5000
@@ -38,6 +39,8 @@ class Request:
 class Client:
     address: str
     cookie: str = ""
+    home: str = ""
+    """The machine to which its cookie or its entry in a stick table leads."""
 
     @classmethod
     def new(cls):
@@ -65,7 +68,7 @@ class Traffic:
         self._tasks = []
 
     def start(self):
-        loops = [self._new_clients() for _ in range(QUEUED_CLIENTS if self.section.has_queue else 1)]
+        loops = [self._new_clients(QUEUED_CLIENTS if self.section.has_queue else 1)]
         loops += [self._sticky_client(name) for name in MACHINES if self.section.is_sticky]
         self._tasks = [asyncio.create_task(each) for each in loops]
 
@@ -90,29 +93,33 @@ class Traffic:
             if request.ended_at is None:
                 self.sessions[request.reached] = Session(request, worker, task)
 
-    async def _new_clients(self):
+    async def _new_clients(self, at_once):
         for _ in range(MAX_REQUESTS):
-            client = Client.new()
-            if reached := await self._request(client, "", NEW_S):
-                self._last_client[reached] = client
+            await asyncio.gather(*(self._new_client() for _ in range(at_once)))
+
+    async def _new_client(self):
+        client = Client.new()
+        await self._request(client, NEW_S)
+        self._last_client[client.home] = client
 
     async def _sticky_client(self, name):
         """The last new client of a machine comes again and again, also once the machine gets no new ones."""
         for _ in range(MAX_REQUESTS):
             if name in self._last_client:
-                await self._request(self._last_client[name], name, STICKY_S)
+                await self._request(self._last_client[name], STICKY_S)
             else:
                 await asyncio.sleep(NEW_S)
 
-    async def _request(self, client, home, lasts_s):
-        request = Request(self.section, home, time.monotonic())
+    async def _request(self, client, lasts_s):
+        request = Request(self.section, client.home, time.monotonic())
         self.running.append(request)
         await self._exchange(request, client, str(lasts_s), asyncio.Event())
         self.running.remove(request)
         self.requests.append(request)
         if not request.reached:
             await asyncio.sleep(lasts_s)
-        return request.reached
+        elif not (client.home and client.cookie):  # a client keeps its first cookie, but a table follows it
+            client.home = request.reached
 
     async def _exchange(self, request, client, path, has_begun):
         writer = None

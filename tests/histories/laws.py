@@ -22,6 +22,8 @@ Presence = Enum("Presence", "ALIVE HELD GONE UNSURE")
 class Machine:
     gossip: str = "alive"
     is_dead: bool = False
+    is_expected: bool = False
+    """It has failed, or an operator has enabled it since it left."""
     has_tag: bool = False
     agent_says_maint: bool = False
     presence: dict = field(default_factory=dict)
@@ -53,7 +55,7 @@ class World:
         """Return the services to which an operator sends `drain` or `disable`: a tracking one follows by itself."""
         return [name for name in self.services if not self.sections[name].tracks]
 
-    def change(self, kind, name, unknown):
+    def change(self, kind, name, unknown):  # noqa: C901  a case for each step
         machine = self.machines[name]
         match kind:
             case "drain" | "disable":
@@ -84,11 +86,13 @@ class World:
 
     def _move(self, machine, gossip, presence):
         machine.gossip = gossip
+        machine.is_expected = presence is Presence.HELD
         machine.presence = dict.fromkeys(self.services, presence)
 
     def _enable(self, machine, services):
         for service in services:
             del machine.manual[service]
+            machine.is_expected = True
             is_certain = machine.presence[service] is Presence.HELD or self.keeps_away_line(service)
             machine.presence[service] = Presence.HELD if is_certain else Presence.UNSURE
 
@@ -104,7 +108,7 @@ class World:
         return not (section.ignores_maintenance or section.is_in_further_loop)
 
     def end_holds(self):
-        """Let the longest hold pass. Law 4: a lost machine serves for that long, and under the guard without a limit."""
+        """Let the longest hold pass. By law 4, a lost machine serves until then, and under the guard for ever."""
         failed = [name for name, machine in self.machines.items() if machine.gossip == "failed"]
         guard_may_be_on = len(failed) >= 2 and self.guard_may_protect()
         for service in self.services:
@@ -196,11 +200,9 @@ class World:
         """Exception to law 2: `min_servers` keeps a server while no other is healthy, unless all have left."""
         if self.serving(section):
             return False
-        is_expected = (self.presence(section, each) is not Presence.GONE for each in MACHINES)
-        has_failed = (machine.gossip == "failed" for machine in self.machines.values())
-        machine = self.machines[name]
-        has_manual_state = (section.loops_over or section.name) in machine.manual
-        return not has_manual_state and (any(is_expected) or any(has_failed))
+        is_wanted = any(each.gossip == "alive" or each.is_expected for each in self.machines.values())
+        has_manual_state = (section.loops_over or section.name) in self.machines[name].manual
+        return is_wanted and not has_manual_state
 
     # --- what may fail -----------------------------------------------------------------------------------------------
 
@@ -209,7 +211,7 @@ class World:
         if not self.serving(section):
             return True
         dead = {name for name, machine in self.machines.items() if machine.is_dead and not self.is_gone(section, name)}
-        # Exceptions to law 5: with `option persist`, or without a check under the guard, it may last as long as the hold.
+        # Exceptions to law 5: with `option persist`, or without a check under the guard, a share lasts for the hold.
         if section.ignores_maintenance and home in dead:
             return True
         return not section.has_check and bool(dead) and not self.has_alive_server()
@@ -275,7 +277,7 @@ def fault_during(request, change):
     if not fault_of(request, before) or not fault_of(request, after):
         return ""
     if request.reached:
-        return "" if _is_undone_by_reload(request, change) else fault_of(request, after)
+        return "" if _is_undone_by_reload(request, change) or _precedes_agent(request, change) else fault_of(request, after)
     is_late = request.ended_at >= change.began_at + DRAIN_S
     if not change.is_graceful() or (is_late and after.is_cut_at_deadline(section, request.home)):
         return ""
@@ -286,6 +288,13 @@ def _is_undone_by_reload(request, change):
     """Exception to law 3: a reload undoes a drain by `track` for a moment."""
     manual = change.after.machines[request.reached].manual
     return manual.get(request.section.tracks) == "drain"
+
+
+def _precedes_agent(request, change):
+    """Exception to law 3: HAProxy lets a new server serve until its agent check has first answered."""
+    name = request.reached
+    was_removed = change.before.presence(request.section, name) in (Presence.GONE, Presence.UNSURE)
+    return change.step.kind == "return" and was_removed and change.after.machines[name].agent_says_maint
 
 
 def fault_of_cut(session, change):

@@ -5,10 +5,8 @@ that is merely held would go unnoticed: the holds are long, and only the step `q
 """
 
 import asyncio
-import tempfile
 import time
 from contextlib import AsyncExitStack
-from pathlib import Path
 
 from testbed.balancer import Balancer
 from testbed.loopback import free_port
@@ -32,18 +30,6 @@ SHORT_HOLDS = {"hold_s": 0.5, "max_hold_s": 1}
 def broken_laws(history, folder, program=()):
     """Return what the first step that breaks a law breaks. `program` is the daemon's command, if not this tree's."""
     return asyncio.run(Run(history, folder, program).faults())
-
-
-def faults_in(history, folder, program):
-    """Return the broken laws, or why the history could not be run to its end."""
-    try:
-        return broken_laws(
-            history,
-            Path(tempfile.mkdtemp(prefix=history.file[:3] + history.name.replace(",", "-")[:40], dir=folder)),
-            program,
-        )
-    except (AssertionError, TimeoutError, OSError) as error:
-        return [f"it could not be run: {error!r:.300}"]
 
 
 class Run:
@@ -128,8 +114,10 @@ class Run:
                 await self._send("disable server {}/{}", told)
             case "enable" | "put-back":
                 return await self._send("enable server {}/{}", manual)
-            case "maint-local" | "ready-local":
-                await self._command(step.kind.removesuffix("-local"), "--local", *names)
+            case "maint-local":
+                await self._command("maint", "--local", "--force", *names)
+            case "ready-local":
+                await self._command("ready", "--local", *names)
             case "forget":
                 for name in names:
                     await self._command("forget", name)

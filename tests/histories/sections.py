@@ -5,8 +5,8 @@ from dataclasses import dataclass
 APP_PORT = 3000
 AGENT_PORT = 3001
 
-CHECK = "check inter 500ms fastinter 100ms downinter 200ms fall 2 rise 1"
-AGENT_CHECK = f"agent-check agent-port {AGENT_PORT} agent-inter 200ms"
+CHECK = "check inter 1s fastinter 200ms downinter 300ms fall 2 rise 1"
+AGENT_CHECK = f"agent-check agent-port {AGENT_PORT} agent-inter 700ms"
 TABLE = "stick-table type ip size 10k", "stick on src"
 
 HEAD = """\

@@ -9,7 +9,7 @@ from tests.histories.sections import FILES
 MACHINES = "web1", "web2", "web3"
 
 TAKE_OUT = "drain", "disable", "maint-local", "tag", "agent"
-"""`drain` and `disable` on HAProxy's socket, `rosterd maint --local`, the tag `state=drain`, an agent check's `maint`."""
+"""Two commands on HAProxy's socket, `rosterd maint --local`, the tag `state=drain`, and an agent check's `maint`."""
 GO = "leave", "crash", "lose"
 """`lose`: gossip loses the machine, while its application serves."""
 FOLLOW = "enable", "ready-local", "return", "forget"
@@ -76,7 +76,7 @@ def all_pairs():
 
 def random_history(seed, length=9):
     """Return steps in any order, for any machines. A machine is taken out in only one way at a time."""
-    rng = random.Random(seed)
+    rng = random.Random(seed)  # noqa: S311  no secret
     # An agent check that says `ready` undoes every other state.
     ways_out = ("agent",) if rng.random() < 0.2 else tuple(set(TAKE_OUT) - {"agent"})
     away, out, steps = set(), set(), []
