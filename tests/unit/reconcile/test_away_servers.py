@@ -6,17 +6,20 @@ import json
 import time
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
+from ipaddress import IPv4Address
 
 import pytest
 from structlog.testing import capture_logs
 
 from rosterd.daemon.stored_away import away_fields, kept_in
 from rosterd.daemon.wiring import _forget
-from rosterd.model import AdminState
+from rosterd.model import AdminState, Server
 from rosterd.policy import decide
 from rosterd.policy.away import MAX_AWAY_SERVERS, away_lines
 from rosterd.policy.candidates import Ports
 from rosterd.reconcile.away_servers import KEEP_S
+from rosterd.reconcile.inert_lines import inert_lines
 from rosterd.reconcile.old_workers import gone_members
 from rosterd.recording.frames import FrameEncoder, TimedDecision, advanced, inputs_of, json_of
 from rosterd.settings import ServiceSettings
@@ -25,6 +28,7 @@ from tests.simulation.manner import DECLARED, RELOADING, TEMPLATE, Manner
 from tests.simulation.world import Node, World, world
 from tests.support.deciding import HOLD, LONGEST, NODES, VIEW, Balancer, web
 from tests.support.loop import blueprint
+from tests.support.rendering import InProcessRenderer
 
 READY, DRAIN, MAINT = AdminState.READY, AdminState.DRAIN, AdminState.MAINT
 POLLS = {"observe_interval_s": 10.0}
@@ -104,7 +108,6 @@ async def test_server_stays_for_an_hour_and_then_the_note_applies(fleet, state, 
     [
         ("    balance", "    # {{ service.name }} has no further line\n    balance", True),
         ("    balance", "    acl known src ::1 {{ service.servers | join(' ', 'address') }}\n    balance", False),
-        ("'maint' }}", "'maint' }}{{ ' backup' if not loop.first }}", False),
         ("    balance", "    cookie S insert\n    option persist\n    balance", False),
     ],
 )
@@ -114,6 +117,16 @@ async def test_server_is_kept_only_where_its_line_is_inert(fleet, old, new, is_k
     assert (fleet.state(), list(fleet.report.manual_notes)) == (MAINT if is_kept else None, [KEY])
     await fleet.gossip(status="alive")
     assert fleet.state() is MAINT
+
+
+@pytest.mark.parametrize(("name", "is_inert"), [("web-1", False), ("web-3", True)])
+async def test_line_that_would_make_another_a_backup_is_not_inert(name, is_inert):
+    template = TEMPLATE.replace(" check{{", " {{ 'backup' if not loop.first }} check{{")
+    revision = blueprint(PLAIN.settings, template=template)
+    backends = Balancer().receives(0.0, web(2)).backends
+    away = {("nodes", name): Server(name, 1, IPv4Address("10.0.0.9"), 3000, 100, MAINT)}
+    found = await inert_lines(away, backends, revision.facts, partial(InProcessRenderer().desired, revision))
+    assert found == (away if is_inert else {})
 
 
 async def test_leave_of_a_disabled_machine_is_no_drift(fleet):
