@@ -188,7 +188,7 @@ build/mkdocs/ready build/audit/ready:
 	@$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --require-hashes --only-binary :all: --no-deps --requirement $<
 	@touch $@
 
-mutants: ## List small changes of the pure modules that no unit test notices (MODULES="policy reconcile.planning.diff", SAMPLE, SEED, MINUTES)
+mutants: ## List small changes of the pure modules that no unit test notices (MODULES="policy reconcile.plan.diff", SAMPLE, SEED, MINUTES)
 	@compose/setup mutants
 	@.venv/bin/python -m tools.mutants
 

@@ -10,12 +10,12 @@ from rosterd.config.listeners import Binds, Listeners, binds_of_settings
 from rosterd.members.table import EMPTY, advance, inherit
 from rosterd.model import AdminState, Backend, Desired, Nothing, Running, RunningServer
 from rosterd.model.fingerprint import of_desired, of_running
+from rosterd.model.plan import Planned
 from rosterd.policy import PolicyInput, decide
 from rosterd.proxy.runtime_api.master import OldWorker, Session
 from rosterd.proxy.runtime_api.stats import Figures, Reading, Traffic
-from rosterd.reconcile.health import NO_DETAILS
-from rosterd.reconcile.planning.planner import Planned
-from rosterd.reconcile.state import LastReload
+from rosterd.reconcile.journal.reload_history import LastReload
+from rosterd.reconcile.state.health import NO_DETAILS
 from rosterd.report import Report
 from rosterd.settings import PolicySettings, ServiceSettings, Settings
 from testbed.members import EVERY_NAME, record, table_of

@@ -5,7 +5,7 @@ modules, and the changes after which the program does the same, each with its re
 
 - `SAMPLE=n`: how many mutants are tried (200)
 - `SEED=n`: which ones are drawn (1)
-- `MODULES="policy reconcile.planning.next_plan"`: packages or modules to draw from
+- `MODULES="policy reconcile.plan.planner"`: packages or modules to draw from
 - `MINUTES=n`: the run ends after this long (30)
 
 Exit codes: 0 at least 95 % were noticed, 1 fewer were, 2 no valid result: none or not all of them were tried.

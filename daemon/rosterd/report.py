@@ -16,13 +16,13 @@ from rosterd.model.backend_facts import BackendFacts
 from rosterd.model.changed_files import ChangedFile, RequestedReloads
 from rosterd.model.fingerprint import Generation
 from rosterd.model.member import BlockedUdp, HostProblem, MissingNode
+from rosterd.model.plan import Planned
 from rosterd.policy import NO_DECISION, Decision, PolicyInput
-from rosterd.reconcile.away_servers import Absence
-from rosterd.reconcile.health import CheckDetails, Health
-from rosterd.reconcile.manual_notes import ManualNote
-from rosterd.reconcile.overload import OVERLOADED
-from rosterd.reconcile.planning.planner import Planned
-from rosterd.reconcile.state import LastReload
+from rosterd.reconcile.journal.reload_history import LastReload
+from rosterd.reconcile.manual.away import AwayLine
+from rosterd.reconcile.manual.stored import StoredState
+from rosterd.reconcile.observe.overload import OVERLOADED
+from rosterd.reconcile.state.health import CheckDetails, Health
 from rosterd.releases.canary import Rollback
 from rosterd.releases.standing import Progress
 from rosterd.services.canaries import stand_ins, with_main_host
@@ -115,11 +115,11 @@ class Report:
     unused_tags: UnusedTags = field(default_factory=dict)
     host_problems: tuple[HostProblem, ...] = ()
     missing_nodes: tuple[MissingNode, ...] = ()
-    manual_notes: Mapping[ServerKey, ManualNote] = field(default_factory=dict)
+    manual_notes: Mapping[ServerKey, StoredState] = field(default_factory=dict)
     """The manual states of members that have no server at present."""
-    away: Mapping[ServerKey, Absence] = field(default_factory=dict)
+    away: Mapping[ServerKey, AwayLine] = field(default_factory=dict)
     """Those of them whose lines HAProxy still has."""
-    returned_notes: Mapping[ServerKey, ManualNote] = field(default_factory=dict)
+    returned_notes: Mapping[ServerKey, StoredState] = field(default_factory=dict)
     """The manual states that have outlasted a return of their members."""
     overloaded: Collection[ServerKey] = ()
     """The servers that time out, and go on responding to the requests that they have."""

@@ -12,7 +12,7 @@ import pytest
 from rosterd.model import AdminState
 from rosterd.notify.receivers import Receiver
 from rosterd.notify.store import Store
-from rosterd.reconcile.guard_file import GuardFile
+from rosterd.reconcile.decide.guard_file import GuardFile
 from rosterd.system.state_writer import StateWriters
 from rosterd_node import container, serf_snapshot
 from rosterd_node.agent_settings import read_settings

@@ -43,9 +43,8 @@ from rosterd.proxy.runtime_api.actions import MAX_OPTIONS, Busy, Done, Rejected,
 from rosterd.proxy.runtime_api.master import version_of
 from rosterd.proxy.runtime_api.worker import PartialQuery, observation_of
 from rosterd.proxy.socket import HAProxySocket, carry_out, observe
-from rosterd.reconcile.planning import probes
-from rosterd.reconcile.planning.diff import PlanningContext, compare
-from rosterd.reconcile.state import HAProxyState
+from rosterd.reconcile.plan import probes
+from rosterd.reconcile.plan.diff import PlanningContext, compare
 from rosterd.settings import ProxySettings, ServiceSettings
 from testbed.frozen import freeze
 from testbed.haproxy_process import HAProxyProcess, running_haproxy, version_under_test
@@ -56,6 +55,7 @@ from tests.contract.subjects import KINDS, Subject, simulated, socket_of, subjec
 from tests.support.certificate import Certificate
 from tests.support.desired import addition_in, parsed_desired
 from tests.support.haproxy_fake import HAProxyFake, Mood
+from tests.support.observed import Observed
 from tests.support.rendering import compile_template, render
 from tests.support.waiting import until
 
@@ -318,11 +318,11 @@ async def test_addition_that_is_cut_short_is_completed(checking: Subject, web: W
     assert len(lines) == 6
     for one in lines[:cut]:
         execute_manually(checking, one)
-    observed, found = HAProxyState(0), None
+    observed, found = Observed(0), None
     give_up_at = time.monotonic() + WITHIN_S
     while time.monotonic() < give_up_at:
         running = await observe(runtime_of(checking))
-        observed.see(running, 0.0)
+        observed.update(running, 0.0)
         assert observed.manual.all == {}
         found = running.backends["nodes"]["web"]
         assert found.checked or not found.serves or found.weight == 0

@@ -24,7 +24,7 @@ from rosterd.policy import PolicyInput, decide
 from rosterd.proxy.config_text.host_map import map_of
 from rosterd.proxy.runtime_api.worker import OBSERVE_WITH_SESSIONS
 from rosterd.proxy.socket import HAProxySocket, carry_out, observe
-from rosterd.reconcile.planning.diff import PlanningContext, compare
+from rosterd.reconcile.plan.diff import PlanningContext, compare
 from rosterd.settings import PolicySettings, ProxySettings, ServiceSettings
 from testbed.haproxy_process import BINARY, HAProxyProcess
 from tests.support.desired import parsed_desired

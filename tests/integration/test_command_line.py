@@ -31,8 +31,8 @@ from rosterd.cli import app
 from rosterd.errors import DaemonUnreachable
 from rosterd.members.table import EMPTY
 from rosterd.model import Reason, ReasonKind, Reload, Running
+from rosterd.model.plan import Planned
 from rosterd.paths import SETTINGS_FILE
-from rosterd.reconcile.planning.planner import Planned
 from rosterd.report import Report
 from rosterd.settings import AdminSettings, PolicySettings, ServiceSettings
 from testbed import forked_rosterd

@@ -18,7 +18,7 @@ from rosterd.config.good_overrides import GoodOverrides
 from rosterd.config.last_good import GoodTemplate
 from rosterd.config.template import Template
 from rosterd.daemon.maintenance import Maintenance
-from rosterd.daemon.stored_notes import StoredNotes
+from rosterd.daemon.manual_states_file import ManualStatesFile
 from rosterd.model import AdminState, Snapshot
 from rosterd.model.counters import Sample
 from rosterd.notify.messenger import BalancerAccess, Messenger
@@ -26,8 +26,9 @@ from rosterd.notify.store import Store as MessageStore
 from rosterd.proxy.referenced_files.references import Reference
 from rosterd.proxy.referenced_files.store import Store
 from rosterd.proxy.referenced_files.tracker import FileTracker
-from rosterd.reconcile.guard_file import GuardFile
-from rosterd.reconcile.manual_notes import ManualNotes
+from rosterd.reconcile.decide.guard_file import GuardFile
+from rosterd.reconcile.manual.states import Lasting
+from rosterd.reconcile.manual.stored import StoredStates
 from rosterd.releases import deploy_query
 from rosterd.releases.canary import Release, Rollback
 from rosterd.releases.switch import Switch
@@ -91,8 +92,11 @@ async def write_a_machine_off(owner):
 
 
 async def take_a_machine_out(owner):
-    StoredNotes(owner.folder, notes := ManualNotes(), owner.writers)
-    notes.add(("nodes", "web1"), AdminState.MAINT, table_of(record("web1", port="80")))
+    stored = StoredStates()
+    stored.add(("nodes", "web1"), AdminState.MAINT, table_of(record("web1", port="80")))
+    file = ManualStatesFile(owner.folder, owner.writers)
+    file.read()
+    file.save_soon(Lasting(stored.all, {}, {}))
     await until(owner.has_failed)
 
 
@@ -105,7 +109,16 @@ async def declare_a_site(owner):
 async def close_a_site(owner):
     async with started_loop(owner) as loop:
         message = maintenance_query.Message(maintenance_query.Switches(1, frozenset({"shop"})))
-        await Maintenance(loop.settings, loop.reconciler, owner.writers).answer(maintenance_query.payload_of(message))
+        parts = loop.parts
+    maintenance = Maintenance(
+        settings=loop.settings,
+        agent=parts.agent,
+        rollout=parts.rollout,
+        close_services=parts.decider.close_services,
+        wakeup=parts.wakeup,
+        writers=owner.writers,
+    )
+    await maintenance.answer(maintenance_query.payload_of(message))
 
 
 async def roll_a_canary_back(owner):

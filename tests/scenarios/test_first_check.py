@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from rosterd.proxy.runtime_api.worker import OBSERVE, parse_observation
-from rosterd.reconcile.planning.probes import LARGE_BACKEND
+from rosterd.reconcile.plan.probes import LARGE_BACKEND
 from testbed.balancer import Balancer
 from testbed.polling import until
 from testbed.slow_process import slowed

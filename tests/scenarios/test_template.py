@@ -24,7 +24,7 @@ from rosterd.proxy.config_text.host_map import map_of
 from rosterd.proxy.installer import Checker, Installer
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket, observe
-from rosterd.reconcile.planning.diff import compare
+from rosterd.reconcile.plan.diff import compare
 from rosterd.settings import CheckSettings, ProxySettings, ServiceSettings
 from testbed.frozen import freeze
 from testbed.haproxy_process import BINARY, HAProxyProcess

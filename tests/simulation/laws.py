@@ -63,7 +63,7 @@ def check_traffic(balancer: Balancer, cluster: Cluster) -> None:
     Members that left, or that their tags exclude, must not get requests beside them, unless an operator has enabled
     them since. The daemon must not take its own state of a server for one set by an operator.
     """
-    decision, by_hand = balancer.loop.reconciler.decider.decision, balancer.loop.reconciler.decider.overrides
+    decision, by_hand = balancer.loop.parts.decisions.decision, balancer.loop.parts.manual.current
     manual = {name for _, name in by_hand}
     if invented := manual - balancer.touched:
         raise LawBroken(f"{balancer.name}: treats a state as set by an operator: {sorted(invented)}")
@@ -76,7 +76,7 @@ def check_traffic(balancer: Balancer, cluster: Cluster) -> None:
     known = by_server(balancer.heard)
     gone = {name for name, node in known.items() if node.status == "left" or "state" in dict(node.tags)}
     gone |= {name for node in _members(balancer.heard).values() for name in _ports_given_up(node)} - damped
-    gone -= {name for _, name in balancer.loop.reconciler.haproxy.manual.away.enabled} & balancer.touched
+    gone -= {name for _, name in balancer.loop.parts.manual.enabled} & balancer.touched
     if answering and (strange := gone & takes):
         raise LawBroken(
             f"{balancer.name}: members that left, or that their tags take out, get requests: {sorted(strange)}"
@@ -191,7 +191,7 @@ def check_rest(world: World) -> None:
     """
     wanted, digests = _wanted(world.cluster.nodes), {}
     for balancer in world.balancers:
-        report, planned = balancer.loop.report(), balancer.loop.reconciler.planner.planned
+        report, planned = balancer.loop.report(), balancer.loop.parts.planner.planned
         reloads, is_by_reload = balancer.haproxy.reloads, balancer.loop.settings.proxy.apply_mode == "reload"
         if reloads > 1 + world.cluster.declares + balancer.troubles and not is_by_reload:
             raise LawBroken(f"{balancer.name}: {reloads} reloads, and only the first one is for the servers")

@@ -59,7 +59,7 @@ class Work:
         for balancer in world.balancers:
             is_panic = any(service.panic_ratio for service in balancer.loop.settings.services)
             allowed = servers * MAX_CHANGES_OF_A_SERVER + is_panic * seconds * MAX_CHANGES_A_SECOND
-            for each in balancer.loop.reconciler.weighting.weights.values():
+            for each in balancer.loop.parts.weighting.weights.values():
                 if each.panic_mode.is_on:
                     trials = seconds / (TRIED_EVERY * each.panic_mode.checks.tried_for_s)
                     standby = sum(map(each.is_on_standby, each.backend.by_name))

@@ -13,7 +13,7 @@ from typing import ParamSpec, TypeVar, cast
 
 from rosterd.errors import SerfUnreachable
 from rosterd.model import MemberRecord, Nothing, Running, Server, member_of
-from rosterd.reconcile.planning.outcome import Outcome
+from rosterd.reconcile.state.outcome import Outcome
 from rosterd.settings import ServiceSettings
 from rosterd.telemetry.metrics import Metrics
 from rosterd.weights.ejection import Ejection, Outliers
@@ -135,14 +135,14 @@ class Balancer:
         self.loop = self.begin(START_S)
 
     async def _restart(self, death: DaemonDied | None = None) -> None:
-        """Start another daemon beside the same HAProxy. It knows the notes, and what HAProxy and the agent answer."""
+        """Start another daemon beside the same HAProxy. It knows the stored states, HAProxy and the agent."""
         self.has_to_restart = False
-        await self.loop.reconciler.config_updater.close()
+        await self.loop.parts.writer.close()
         if death:
             death.undo()
-        notes = self.loop.reconciler.haproxy.manual.notes
+        lasting = self.loop.parts.manual.lasting
         self.loop = self.begin(self.loop.now)
-        self.loop.reconciler.haproxy.manual.notes.restore(*notes.lasting)
+        self.loop.parts.manual.restore(lasting)
         self.next_at = self.loop.now
         if self.has_agent:
             self._report_members(*map(record_of, self.heard.values()))
@@ -153,12 +153,12 @@ class Balancer:
     @property
     def served_names(self) -> set[str]:
         """The names of the servers that the balancer wants."""
-        return {name for servers in self.loop.reconciler.decider.served.values() for name in servers}
+        return {name for servers in self.loop.parts.decisions.served.values() for name in servers}
 
     @property
     def answered_names(self) -> set[str]:
         """The names of the servers that have ever passed a check."""
-        return {name for _, name in self.loop.reconciler.haproxy.answered}
+        return {name for _, name in self.loop.parts.haproxy.answered}
 
     def update_agent(self, cluster: Cluster) -> None:
         """Let the agent report the current members."""
@@ -170,7 +170,7 @@ class Balancer:
 
     def forget(self, member: str) -> None:
         """Deliver the query of `rosterd forget`."""
-        if self.has_agent and self.loop.reconciler.forget_machine(member):
+        if self.has_agent and self.loop.parts.commands.forget_machine(member):
             self.forgotten.update(possible_servers(member))
 
     def restart_agent(self) -> None:
@@ -186,7 +186,7 @@ class Balancer:
     def lose_agent(self) -> None:
         """Stop the answers of the agent."""
         self.has_agent = False
-        self.loop.reconciler.agent_listener.agent_lost(SerfUnreachable("it is gone"))
+        self.loop.parts.agent_listener.agent_lost(SerfUnreachable("it is gone"))
 
     def misbehave(self, mood: Mood) -> None:
         """Let HAProxy answer with this fault for a while."""
@@ -205,14 +205,14 @@ class Balancer:
         """Make the turns that are due in this time."""
         if self.has_to_restart:
             await self._restart()
-        loop, reconciler = self.loop, self.loop.reconciler
+        loop, parts = self.loop, self.loop.parts
         until = loop.now + seconds
         if self._note_outliers():
-            reconciler.wake("poll")
+            parts.wakeup.wake("poll")
         for _ in range(MAX_TURNS_OF_A_STEP):
-            if not reconciler.wakeup.is_set() and self.next_at - loop.now >= UPDATE_S:
-                await reconciler.config_updater.wait_for_file()
-            next_at = loop.now + SHORTEST_STEP_S if reconciler.wakeup.is_set() else self.next_at
+            if not parts.wakeup.is_set() and self.next_at - loop.now >= UPDATE_S:
+                await parts.writer.wait_for_file()
+            next_at = loop.now + SHORTEST_STEP_S if parts.wakeup.is_set() else self.next_at
             if next_at > until:
                 loop.now = until
                 return
@@ -223,23 +223,23 @@ class Balancer:
                 await self._turn(until)
             except DaemonDied as death:
                 await self._restart(death)
-                loop, reconciler = self.loop, self.loop.reconciler
+                loop, parts = self.loop, self.loop.parts
         raise AssertionError(f"{self.name}: {MAX_TURNS_OF_A_STEP} turns in {seconds:g} s: the loop does not rest")
 
     async def _turn(self, until: float) -> None:
         """Make one turn, and find the time of the next one."""
-        loop, reconciler = self.loop, self.loop.reconciler
-        before, looks = self._known, loop.now >= reconciler.polls.due_at
-        await reconciler.weighting.lone_servers.check()
+        loop, parts = self.loop, self.loop.parts
+        before, looks = self._known, loop.now >= parts.polls.due_at
+        await parts.weighting.lone_servers.check()
         self._note_outliers()
-        await reconciler.reconcile()
+        await parts.reconciler.reconcile()
         if looks and before == self._known and self._is_at_rest:
             self._skip_looks(until)
-        self.next_at = loop.now + max(SHORTEST_STEP_S, reconciler.seconds_to_next_pass())
+        self.next_at = loop.now + max(SHORTEST_STEP_S, parts.runner.seconds_to_next_pass())
 
     def _note_outliers(self) -> bool:
         """Stand in for the reading of counters, which the simulated HAProxy lacks; return whether that is news."""
-        watch = self.loop.reconciler.weighting.outliers
+        watch = self.loop.parts.weighting.outliers
         before, watch.found = watch.found, {"nodes": Outliers(out=dict.fromkeys(self.outliers, EJECTION))}
         return before != watch.found
 
@@ -247,23 +247,23 @@ class Balancer:
         """Stop the daemon gracefully; the next one starts when time passes."""
         self.has_to_restart = True
         kills_after, self.haproxy.kills_after = self.haproxy.kills_after, None
-        await self.loop.reconciler.hand_over()
+        await self.loop.parts.servers.hand_over()
         self.haproxy.kills_after = kills_after
 
     @property
     def _known(self) -> tuple[Running | None, Outcome | None]:
-        return self.loop.reconciler.haproxy.running, self.loop.reconciler.decider.outcome
+        return self.loop.parts.haproxy.running, self.loop.parts.decisions.outcome
 
     @property
     def _is_at_rest(self) -> bool:
         """True if the plan is empty and no weight changes with time."""
-        weights, plan = self.loop.reconciler.weighting.weights, self.loop.reconciler.planner.planned.plan
+        weights, plan = self.loop.parts.weighting.weights, self.loop.parts.planner.planned.plan
         has_to_look = any(each.ramp.since or each.panic_mode.is_on for each in weights.values())
         return plan == Nothing() and not has_to_look
 
     def _skip_looks(self, until: float) -> None:
         """Skip regular observations of an unchanged HAProxy until the next event, except for the last one."""
-        look = self.loop.reconciler.polls
+        look = self.loop.parts.polls
         interval_s = max(SHORTEST_STEP_S, look.due_at - self.loop.now)
         look.due_at += max(0.0, until - look.due_at) // interval_s * interval_s
 
@@ -310,7 +310,7 @@ async def world(directory: Path, balancers: int, manner: Manner) -> AsyncIterato
         yield World(cluster, found)
     finally:
         for balancer in found:
-            await balancer.loop.reconciler.config_updater.close()
+            await balancer.loop.parts.writer.close()
 
 
 def new_balancer(folder: Path, zone: str, cluster: Cluster, manner: Manner) -> Balancer:

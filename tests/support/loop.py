@@ -23,12 +23,12 @@ from rosterd.proxy.installer import Installer
 from rosterd.proxy.own_check import OwnCheck, passes
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile.claims_file import ClaimsFile
-from rosterd.reconcile.guard_file import GuardFile
-from rosterd.reconcile.journal import Journal
-from rosterd.reconcile.observer import MIN_SERVERS
-from rosterd.reconcile.planning.outcome import Outcome
-from rosterd.reconcile.reconciler import Dependencies
+from rosterd.reconcile.assembly import Dependencies
+from rosterd.reconcile.decide.claims_file import ClaimsFile
+from rosterd.reconcile.decide.guard_file import GuardFile
+from rosterd.reconcile.journal.journal import Journal
+from rosterd.reconcile.observe.poll_schedule import MIN_SERVERS
+from rosterd.reconcile.state.outcome import Outcome
 from rosterd.report import Report
 from rosterd.settings import Settings
 from rosterd.system.event_loop import LongSteps
@@ -203,7 +203,7 @@ class Loop:
                 steps=self.steps,
             )
         )
-        self.reconciler = self.control.reconciler
+        self.parts = self.control.loop
 
     def _record(self, outcome: Outcome, now: float) -> None:
         if not self.decisions or self.decisions[-1][0] is not outcome:
@@ -220,16 +220,16 @@ class Loop:
 
     def members(self, *records: MemberRecord, health_score: int = 0, agent: bytes = b"") -> None:
         """Report these members as the newest reply of the agent, whose own member has the name `agent`."""
-        if self.reconciler.agent.reachability.error:
-            self.reconciler.agent_listener.agent_reached()
-        self.reconciler.agent_listener.snapshot_read(Snapshot(records=records, health_score=health_score, agent=agent))
+        if self.parts.agent.reachability.error:
+            self.parts.agent_listener.agent_reached()
+        self.parts.agent_listener.snapshot_read(Snapshot(records=records, health_score=health_score, agent=agent))
 
     async def turns(self, number: int, step_s: float = 0.1) -> None:
         """Make turns, with a step of the clock before each; an update of the file ends before the next one."""
         for _ in range(number):
             self.now += step_s
-            await self.reconciler.reconcile()
-            await self.reconciler.config_updater.wait_for_file()
+            await self.parts.reconciler.reconcile()
+            await self.parts.writer.wait_for_file()
 
 
 def blueprint(settings: Settings, addition: str = "", *, template: str = TEMPLATE) -> ConfigRevision:
@@ -260,5 +260,5 @@ async def loop_beside_haproxy(
     try:
         yield loop
     finally:
-        await loop.reconciler.config_updater.close()
+        await loop.parts.writer.close()
         await haproxy.stop()

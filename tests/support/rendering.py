@@ -18,7 +18,7 @@ from rosterd.members.table import Table
 from rosterd.model import Backend, Desired
 from rosterd.policy import PolicyInput
 from rosterd.proxy.config_text.host_map import with_hosts
-from rosterd.reconcile.planning.outcome import Outcome, next_decision
+from rosterd.reconcile.state.outcome import Outcome, next_decision
 from rosterd.settings import ProxySettings, ServiceSettings, Settings, TlsSettings
 from rosterd.settings.schema import effective_service
 from testbed.forked_rosterd import RENDERER

@@ -9,7 +9,7 @@ from typing import Final
 from structlog.testing import capture_logs
 
 from rosterd.model import Change, Transition
-from rosterd.reconcile.journal import log_member_changes
+from rosterd.reconcile.journal.journal import log_member_changes
 
 _LEVELS: Final = {name: name for name in ("debug", "info", "warning", "error")} | {"exception": "error"}
 

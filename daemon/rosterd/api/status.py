@@ -51,13 +51,13 @@ from rosterd.model import (
 from rosterd.model.changed_files import ChangedFile, RequestedReloads
 from rosterd.model.fingerprint import Generation
 from rosterd.model.member import MissingNode
+from rosterd.model.plan import Planned
 from rosterd.model.running import WAIT_SERVER
 from rosterd.policy import Held, end_of
 from rosterd.proxy.runtime_api.actions import lines_of
 from rosterd.proxy.runtime_api.master import RANDOM_BY_DEFAULT_SINCE, OldWorker, version_of
 from rosterd.proxy.runtime_api.stats import NOT_ASKED, Figures, Reading
-from rosterd.reconcile.health import Health
-from rosterd.reconcile.planning.planner import Planned
+from rosterd.reconcile.state.health import Health
 from rosterd.releases.degradation import Errors
 from rosterd.releases.findings import Outcome
 from rosterd.releases.standing import Progress

@@ -18,7 +18,7 @@ from rosterd.certificates.keeper import parse_loaded
 from rosterd.errors import ProxyError
 from rosterd.proxy.referenced_files.tracker import FileTracker
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile.state import HAProxyState
+from rosterd.reconcile.state.haproxy import HAProxyState
 from rosterd.settings import ProxySettings
 from rosterd.system.event_loop import pause
 from rosterd.system.file_reader import FileReader, FilesHang

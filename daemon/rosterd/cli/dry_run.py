@@ -66,6 +66,7 @@ from rosterd.model import (
     member_of,
     members_of,
 )
+from rosterd.model.plan import Planned
 from rosterd.paths import DEFAULT_CERTIFICATE
 from rosterd.policy import Decision, PolicyInput, ServersByBackend, answers_in, decide, inherited_lines
 from rosterd.policy.away import away_lines, with_away
@@ -79,12 +80,12 @@ from rosterd.proxy.runtime_api.actions import lines_of
 from rosterd.proxy.runtime_api.responses import read_address
 from rosterd.proxy.runtime_api.worker import OBSERVE_WITH_SESSIONS
 from rosterd.proxy.socket import HAProxySocket, observe
-from rosterd.reconcile import unauthorized_checks
-from rosterd.reconcile.catalog import declared_once
-from rosterd.reconcile.claims_file import ClaimsFile
-from rosterd.reconcile.planning.diff import PlanningContext
-from rosterd.reconcile.planning.planner import Planned, PlannerInput, next_plan
-from rosterd.reconcile.planning.running_config import template_servers_of, text_on_disk
+from rosterd.reconcile.checks import unauthorized_checks
+from rosterd.reconcile.decide.catalog import declared_once
+from rosterd.reconcile.decide.claims_file import ClaimsFile
+from rosterd.reconcile.plan.diff import PlanningContext
+from rosterd.reconcile.plan.planner import PlannerInput, next_plan
+from rosterd.reconcile.plan.running_config import template_servers_of, text_on_disk
 from rosterd.services.blocks import DeclaredService
 from rosterd.services.claims import Claims
 from rosterd.services.liveness import only_connecting

@@ -39,7 +39,7 @@ from rosterd.model import (
     member_of,
 )
 from rosterd.proxy.socket import HAProxySocket, carry_out, observe
-from rosterd.reconcile.observer import MAX_FULL_POLL_S
+from rosterd.reconcile.observe.poll_schedule import MAX_FULL_POLL_S
 from rosterd.serf.forget_query import END_NOTES, UNKNOWN
 from rosterd.serf.node_names import ambiguity_remedy, one_port_refusal
 from rosterd.serf.own_node import own_name

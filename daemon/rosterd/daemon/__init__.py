@@ -28,9 +28,10 @@ from rosterd.config.renderer import Renderer
 from rosterd.daemon.admin_interface import admin_interface
 from rosterd.daemon.control import Control
 from rosterd.daemon.lifecycle import Part, handling_signals, kept_running, notify_alive, run_until_stopped
+from rosterd.daemon.manual_states_file import ManualStatesFile, restore_and_keep
+from rosterd.daemon.peers import Peers
 from rosterd.daemon.state_lock import lock_state_dir
 from rosterd.daemon.wiring import (
-    balancer_states,
     build_control,
     build_dependencies,
     build_edits,
@@ -96,11 +97,12 @@ async def _run(settings_file: Path | None, first: FirstSettings, process: _Proce
     edits = await build_edits(settings_file, first, renderer, watcher.follow)
     deps = build_dependencies(settings, edits, renderer, process.id, flight_recorder.note)
     control = build_control(deps)
-    reconciler, metrics = control.reconciler, deps.journal.metrics
-    old_workers = build_old_workers(settings.proxy, reconciler, metrics)
+    loop = control.loop
+    metrics = deps.journal.metrics
+    old_workers = build_old_workers(settings.proxy, loop, metrics)
     stop = asyncio.Event()
     async with contextlib.AsyncExitStack() as stack:
-        stack.enter_context(handling_signals(stop, reconciler))
+        stack.enter_context(handling_signals(stop, loop.commands))
         readers = on_demand(settings.proxy, lambda: old_workers.since, stack)
         sources = _data_sources(settings.serf, control, process.history, metrics, readers)
         admin = await stack.enter_async_context(admin_interface(settings.admin))
@@ -110,9 +112,10 @@ async def _run(settings_file: Path | None, first: FirstSettings, process: _Proce
         edits.look_again()  # the first pass reports a broken template, even if the last good one is used
         _keep_pauses_short(process.selector, metrics, stack)
         _log_start(settings_file, settings)
-        addresses = LocalAddresses(reconciler.agent_listener.addresses_read)
+        addresses = LocalAddresses(loop.agent_listener.addresses_read)
         addresses.look()
-        listener, list_parts = member_listener(settings, reconciler, deps.writers)
+        listener, list_parts = member_listener(settings, loop.agent_listener, deps.writers)
+        restore_and_keep(loop.manual, ManualStatesFile(settings.proxy.state_dir, deps.writers))
         parts: tuple[Part, ...] = (
             *list_parts,
             *serf_parts(settings, control, deps.writers),
@@ -127,10 +130,10 @@ async def _run(settings_file: Path | None, first: FirstSettings, process: _Proce
             partial(report_dropped, process.writer, metrics.log_lines_dropped),
             partial(report_omitted, process.limit, metrics.log_events_omitted),
         )
-        alive = notify_alive(deps.notifier, reconciler)
+        alive = notify_alive(deps.notifier, loop.runner)
         admin_server = admin.run(sources, control.is_haproxy_configured)
         tasks = [subscription(settings.serf, listener).run(), alive, admin_server, *map(kept_running, parts)]
-        await run_until_stopped(reconciler, tasks, deps.writers, stop)
+        await run_until_stopped(loop.runner, tasks, deps.writers, stop)
         log.info("daemon.stopped")
 
 
@@ -139,12 +142,12 @@ def _data_sources(
 ) -> DataSources:
     return DataSources(
         control.report,
-        lambda: (control.reconciler.version, history.count),
+        lambda: (control.loop.runner.version, history.count),
         history,
         metrics,
         *readers,
-        balancers=partial(balancer_states, serf, control.report),
-        refusals=partial(read_refusals, control.reconciler.rollout.newest.settings.proxy),
+        balancers=Peers(serf, control.report).states,
+        refusals=partial(read_refusals, control.loop.rollout.newest.settings.proxy),
         rule_lists=partial(read_lists, partial(ask_balancers, serf.host_port, serf.plain_auth_key)),
         error_watch=control.steering.errors,
     )

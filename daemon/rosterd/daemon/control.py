@@ -19,8 +19,8 @@ from rosterd.daemon.mount_watch import MountWatch
 from rosterd.daemon.notifications import Notifications
 from rosterd.escaping import shown_name
 from rosterd.model.fingerprint import without_servers
-from rosterd.reconcile.reconciler import Reconciler
-from rosterd.reconcile.watches.counter_feed import CounterFeed
+from rosterd.reconcile.assembly import ControlLoop
+from rosterd.reconcile.observe.watches.counter_feed import CounterFeed
 from rosterd.report import Report
 from rosterd.settings.digest import settings_digest
 from rosterd.steering.controller import SteeringController
@@ -30,7 +30,7 @@ from rosterd.steering.controller import SteeringController
 class Control:
     """What `wiring.build_control` builds."""
 
-    reconciler: Reconciler
+    loop: ControlLoop
     steering: SteeringController
     certificates: CertificateProvider
     other_certificates: OtherCertificates
@@ -47,8 +47,8 @@ class Control:
     def watchers(self) -> tuple[Part, ...]:
         """The tasks that run beside the loop, and follow its inputs. Each runs until it is cancelled."""
         return (
-            *self.reconciler.watchers,
-            partial(self.certificates.keeper.run, partial(self.reconciler.wake, "file")),
+            *self.loop.watchers,
+            partial(self.certificates.keeper.run, partial(self.loop.wakeup.wake, "file")),
             self.certificates.acme.run,
             self.certificates.acme.run_checks,
             self.other_certificates.run,
@@ -62,16 +62,18 @@ class Control:
 
     def is_haproxy_configured(self) -> bool:
         """Return whether HAProxy has converged once, or has the file from which it can start."""
-        return self.reconciler.startup.is_complete or self.reconciler.config_updater.generation is not None
+        return self.loop.startup.is_complete or self.loop.writer.generation is not None
 
     def report(self) -> Report:
         """Return the present state as one value."""
-        loop = self.reconciler
-        agent, haproxy, decider, config_updater = loop.agent, loop.haproxy, loop.decider, loop.config_updater
+        loop = self.loop
+        agent = loop.agent
+        haproxy = loop.haproxy
+        decisions = loop.decisions
         revision = loop.rollout.last_good_or_candidate
         settings = revision.settings
-        away = haproxy.manual.away.kept
-        contents = decider.outcome.desired.contents if decider.outcome else None
+        away = loop.manual.away
+        contents = decisions.contents
         return Report(
             version=__version__,
             pid=os.getpid(),
@@ -79,28 +81,28 @@ class Control:
             started_at=loop.startup.began_at,
             complete=loop.startup.is_complete,
             table=loop.membership.table,
-            decision=decider.decision,
+            decision=decisions.decision,
             # A first passing check causes no decision, so the last one's input may lack it.
-            view=replace(decider.outcome.view, answered=haproxy.answered) if decider.outcome else None,
+            view=replace(decisions.outcome.view, answered=haproxy.answered) if decisions.outcome else None,
             weights=loop.weighting.weights,
             planned=loop.planner.planned,
             template_servers=loop.membership.template_servers,
-            refused=loop.updater.refused_by(haproxy.running.pid) if haproxy.running else {},
-            desired=without_servers(decider.generation, away),
-            on_disk=without_servers(config_updater.generation, away),
+            refused=loop.runtime_updater.refused_by(haproxy.running.pid) if haproxy.running else {},
+            desired=without_servers(decisions.generation, away),
+            on_disk=without_servers(loop.writer.generation, away),
             running=haproxy.running,
             runs=without_servers(haproxy.generation, away),
             health=loop.health.servers,
-            check_details=loop.check_details,
+            check_details=loop.health_monitor.details,
             health_score=agent.health_score,
-            own_address=decider.own_address,
+            own_address=loop.membership.own_address(agent.snapshot),
             encrypted=agent.snapshot.encrypted if agent.snapshot else None,
             host_problems=agent.snapshot.host_problems if agent.snapshot else (),
             missing_nodes=agent.missing_nodes,
-            manual_notes=haproxy.manual.notes.away(decider.served),
+            manual_notes=loop.manual.of_absent_members,
             away=away,
-            returned_notes=haproxy.manual.notes.returned(decider.served),
-            overloaded=loop.observer.overload.servers,
+            returned_notes=loop.manual.of_returned_members,
+            overloaded=loop.overload.servers,
             blocked_udp=agent.snapshot.blocked_udp if agent.snapshot else None,
             full_disks=tuple(map(str, self.disks.full)),
             pending_restart=self.edits.pending_restart,
@@ -114,17 +116,17 @@ class Control:
             proxy_since=haproxy.reachability.since,
             proxy_error=haproxy.reachability.error,
             revision_error=loop.rollout.error,
-            action_error=config_updater.error,
-            config_file_pending=config_updater.is_write_pending,
+            action_error=loop.retries.error,
+            config_file_pending=loop.writer.is_write_pending,
             departed=loop.planner.transitions.departed,
             penalties=loop.membership.penalties,
             services=revision.table.services,
             facts=revision.facts,
-            in_maintenance=decider.closed_services,
+            in_maintenance=loop.decider.closed_services,
             service_table=revision.table,
             rollbacks=self.steering.canaries.rollbacks,
             deploys=self.steering.deploys.progress(),
-            set_aside=decider.steering.aside,
+            set_aside=loop.decider.steering.aside,
             claims=loop.catalog.claims if settings.declared else None,
             unused_tags=loop.catalog.unused_tags,
             server_options=contents.options if contents else {},
@@ -140,10 +142,10 @@ class Control:
             other_certificates=self.other_certificates.files,
             acme=self.certificates.acme.schedule(),
             time_of_day=self.certificates.keeper.time_of_day(),
-            check_interval_factors=decider.check_interval_factors,
-            reloads=config_updater.reloads,
-            reloads_failed=config_updater.reloads_failed,
-            last_reload=config_updater.last_reload,
+            check_interval_factors=decisions.check_interval_factors,
+            reloads=loop.reloads.succeeded,
+            reloads_failed=loop.reloads.failed,
+            last_reload=loop.reloads.last,
             changed_files=loop.file_reloads.changed_files(),
             requested_reloads=loop.file_reloads.requested_reloads(),
         )

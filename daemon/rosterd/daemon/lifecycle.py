@@ -13,7 +13,8 @@ from typing import Any, TypeAlias
 
 import structlog
 
-from rosterd.reconcile.reconciler import Reconciler
+from rosterd.reconcile.commands import Commands
+from rosterd.reconcile.runner import Runner
 from rosterd.system.sd_notify import Notifier
 from rosterd.system.signals import RELOAD, RELOAD_IF_CHANGED
 from rosterd.system.state_writer import StateWriters
@@ -25,7 +26,7 @@ SECOND_SIGNAL_AFTER_S = 0.5
 
 
 @contextlib.contextmanager
-def handling_signals(stop: asyncio.Event, reconciler: Reconciler) -> Iterator[None]:
+def handling_signals(stop: asyncio.Event, commands: Commands) -> Iterator[None]:
     """Handle signals: SIGTERM and SIGINT stop, SIGHUP rereads settings and template, SIGUSR1 overrides the guard.
 
     Two further signals are those of `rosterd reload`.
@@ -54,10 +55,10 @@ def handling_signals(stop: asyncio.Event, reconciler: Reconciler) -> Iterator[No
     handlers: dict[int, Callable[[int, object], None]] = {
         signal.SIGTERM: stop_or_end,
         signal.SIGINT: stop_or_end,
-        signal.SIGHUP: in_loop(reconciler.reread),
-        signal.SIGUSR1: in_loop(reconciler.override_guard),
-        RELOAD: in_loop(partial(reconciler.request_reload, is_forced=True)),
-        RELOAD_IF_CHANGED: in_loop(partial(reconciler.request_reload, is_forced=False)),
+        signal.SIGHUP: in_loop(commands.reread),
+        signal.SIGUSR1: in_loop(commands.override_guard),
+        RELOAD: in_loop(partial(commands.request_reload, is_forced=True)),
+        RELOAD_IF_CHANGED: in_loop(partial(commands.request_reload, is_forced=False)),
     }
     for number, handler in handlers.items():
         signal.signal(number, handler)
@@ -86,13 +87,13 @@ LAST_WRITES_WITHIN_S = 2.0
 
 
 async def run_until_stopped(
-    reconciler: Reconciler,
+    runner: Runner,
     parts_beside: Iterable[Coroutine[Any, Any, None]],
     writers: StateWriters,
     stop: asyncio.Event,
 ) -> None:
-    """Run the reconciler and the other parts. A part that ends by itself stops the daemon, which raises its error."""
-    loop_task = asyncio.create_task(reconciler.run(stop), name="reconciler")
+    """Run the loop and the other parts. A part that ends by itself stops the daemon, which raises its error."""
+    loop_task = asyncio.create_task(runner.run(stop), name="reconciler")
     stopped = asyncio.create_task(stop.wait(), name="stop")
     parts = [loop_task, *(asyncio.create_task(part) for part in parts_beside)]
     try:
@@ -117,12 +118,12 @@ async def kept_running(part: Part) -> None:
         await asyncio.sleep(RESTART_S)
 
 
-async def notify_alive(notifier: Notifier, reconciler: Reconciler) -> None:
-    """Feed the service manager's watchdog, if it has one, while the reconciler makes progress."""
+async def notify_alive(notifier: Notifier, runner: Runner) -> None:
+    """Feed the service manager's watchdog, if it has one, while the loop makes progress."""
     if not notifier.alive_every_s:
         await asyncio.Event().wait()
     while True:
-        if reconciler.is_alive:
+        if runner.is_alive:
             notifier.alive()
         await asyncio.sleep(notifier.alive_every_s)
 

@@ -5,16 +5,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+from collections.abc import Callable
 from typing import Any, Final
 
 import structlog
 
+from rosterd.config.rollout import EditRollout
 from rosterd.errors import ProxyError, SerfError
 from rosterd.escaping import shown_name
 from rosterd.members.table import ROLE
 from rosterd.model import Snapshot
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile.reconciler import Reconciler
+from rosterd.reconcile.state.agent import AgentState
+from rosterd.reconcile.wakeup import Wakeup
 from rosterd.serf import maintenance_query as query
 from rosterd.serf.balancer_query import InvalidPayload
 from rosterd.serf.maintenance_query import QUERY, Message, Switches, message_in, payload_of
@@ -38,13 +41,28 @@ ATTEMPTS: Final = 3
 
 
 class Maintenance:
-    def __init__(self, settings: Settings, reconciler: Reconciler, writers: StateWriters) -> None:
-        self._serf, self._reconciler = settings.serf, reconciler
+    """`close_services` gets the whole list, at the start and after each change."""
+
+    def __init__(
+        self,
+        *,
+        settings: Settings,
+        agent: AgentState,
+        rollout: EditRollout,
+        close_services: Callable[[frozenset[str]], object],
+        wakeup: Wakeup,
+        writers: StateWriters,
+    ) -> None:
+        self._serf = settings.serf
+        self._agent = agent
+        self._rollout = rollout
+        self._close_services = close_services
+        self._wakeup = wakeup
         self._haproxy = HAProxySocket(settings.proxy.runtime_socket, HAPROXY_WITHIN_S)
         self._file = StoredJson(settings.proxy.state_dir / FILE, _switches_in)
         self._writer = writers.add(self._file.path, self._write, self._note_file_error)
         self._switches = self._writer.load(self._file.read, Switches())
-        reconciler.decider.in_maintenance = self._switches.services
+        close_services(self._switches.services)
 
     async def answer(self, payload: bytes) -> bytes:
         """Respond to the query. Raises InvalidPayload."""
@@ -58,7 +76,7 @@ class Maintenance:
         clock = asyncio.get_running_loop().time
         seen, known = None, frozenset[str]()
         while True:
-            if (snapshot := self._reconciler.agent.snapshot) is not None and snapshot.records is not seen:
+            if (snapshot := self._agent.snapshot) is not None and snapshot.records is not seen:
                 seen, before, known = snapshot.records, known, _other_balancers(snapshot)
                 await self._exchange(known - before)
             await asyncio.sleep(next_time(clock(), LOOK_EVERY_S) - clock())
@@ -83,13 +101,13 @@ class Maintenance:
         self._switches = after
         for name in sorted(before.services ^ after.services):
             log.info("service.maintenance_switched", service=name, on=name in after.services)
-        self._reconciler.decider.in_maintenance = after.services
-        self._reconciler.wake("operator")
+        self._close_services(after.services)
+        self._wakeup.wake("operator")
         await self._writer.save(after)
 
     async def _state_of(self, name: str) -> str:
         """Ask HAProxy itself, so that a command succeeds only when clients see the change."""
-        revision = self._reconciler.rollout.last_good_or_candidate
+        revision = self._rollout.last_good_or_candidate
         if (service := revision.table.by_name.get(name)) is None:
             return query.UNKNOWN
         if revision.facts[name].mode != "http" or service.canary_of:

@@ -5,13 +5,15 @@ from __future__ import annotations
 import asyncio
 import importlib
 import time
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from rosterd.config.rollout import EditRollout
 from rosterd.escaping import shown_name
 from rosterd.members.missing import SHOWN_AFTER_S
 from rosterd.model import Status
 from rosterd.proxy.referenced_files.tracker import FileTracker
-from rosterd.reconcile.reconciler import Reconciler
+from rosterd.reconcile.state.shared import SharedState
 from rosterd.settings.notify import NotifySettings
 from rosterd.steering.error_watch import ErrorWatch
 from rosterd.system.event_loop import next_time
@@ -29,9 +31,20 @@ MAX_VERDICT_AGE_S: Final = 120.0
 
 class Notifications:
     def __init__(
-        self, reconciler: Reconciler, errors: ErrorWatch, referenced: FileTracker, writers: StateWriters
+        self,
+        *,
+        state: SharedState,
+        rollout: EditRollout,
+        is_loop_alive: Callable[[], bool],
+        errors: ErrorWatch,
+        referenced: FileTracker,
+        writers: StateWriters,
     ) -> None:
-        self._reconciler, self._errors, self._referenced = reconciler, errors, referenced
+        self._state = state
+        self._rollout = rollout
+        self._is_loop_alive = is_loop_alive
+        self._errors = errors
+        self._referenced = referenced
         self._writers = writers
         self._messenger: Messenger | None = None
 
@@ -57,26 +70,26 @@ class Notifications:
             has_fresh_failure=self._has_fresh_failure,
             is_working=lambda: self._is_working(problems),
         )
-        proxy = self._reconciler.rollout.newest.settings.proxy
+        proxy = self._rollout.newest.settings.proxy
         store = Store(proxy.state_dir, proxy.runtime_socket.parent)
         self._messenger = Messenger(balancer, store, self._writers, time.monotonic)
         await self._messenger.run()
 
     def _settings(self) -> NotifySettings:
-        return self._reconciler.rollout.newest.settings.notify
+        return self._rollout.newest.settings.notify
 
     def _name(self) -> str:
-        snapshot = self._reconciler.agent.snapshot
-        entry = self._reconciler.membership.table.entries.get(shown_name(snapshot.agent)) if snapshot else None
+        snapshot = self._state.agent.snapshot
+        entry = self._state.membership.table.entries.get(shown_name(snapshot.agent)) if snapshot else None
         return entry.node if entry else ""
 
     def _has_fresh_failure(self) -> bool:
         fresh_from = time.monotonic() - NAMED_MISSING_WITHIN_S
-        entries = self._reconciler.membership.table.entries.values()
+        entries = self._state.membership.table.entries.values()
         return any(each.since > fresh_from and each.status is Status.FAILED for each in entries)
 
     def _is_working(self, problems: ProblemWatch) -> bool:
-        haproxy = self._reconciler.haproxy
+        haproxy = self._state.haproxy
         haproxy_responds = haproxy.running is not None and not haproxy.reachability.error
         finds_problems = time.monotonic() < problems.polled_at + MAX_VERDICT_AGE_S
-        return self._reconciler.is_alive and haproxy_responds and finds_problems
+        return self._is_loop_alive() and haproxy_responds and finds_problems

@@ -211,6 +211,14 @@ Action: TypeAlias = AddServer | ServerChange | AddProbe | RemoveProbe | HostChan
 """One action on HAProxy's runtime socket."""
 
 
+FIRST_CHECK = "its first check"
+OWN_CHECK = "its first check, by rosterd"
+REPLACEMENT = "another server to take its traffic"
+NEXT_STEP = "the next step"
+QUEUE = "the requests in the backend's queue"
+"""Values of `Wait.what` that other stages look for."""
+
+
 @dataclass(frozen=True, slots=True)
 class Wait:
     """A condition in HAProxy that must hold before the next action on a server."""
@@ -246,5 +254,40 @@ class Reload:
     waits: tuple[Wait, ...] = ()
     lines: tuple[LineChange, ...] = ()
 
+    @property
+    def kind(self) -> ReasonKind:
+        """The kind of the first reason."""
+        return self.reasons[0].kind
+
+    @property
+    def is_for_files(self) -> bool:
+        """Whether it is to load the lists, maps and other files that the configuration reads."""
+        return self.kind in (ReasonKind.FILE, ReasonKind.REQUESTED)
+
+    @property
+    def has_same_text(self) -> bool:
+        """Whether it changes no line of the configuration."""
+        return self.is_for_files or self.kind in (ReasonKind.ADDRESS, ReasonKind.SLOWSTART)
+
 
 Plan: TypeAlias = Nothing | Runtime | Reload
+
+
+def acts(plan: Plan | None) -> bool:
+    """Return whether a plan changes anything now."""
+    return isinstance(plan, Reload) or (isinstance(plan, Runtime) and bool(plan.actions))
+
+
+@dataclass(frozen=True, slots=True)
+class Planned:
+    """A plan, which is None while it is unknown what HAProxy runs.
+
+    `left` are differences that the plan does not remove, and `futile` those of them that survived a reload. `lines` is
+    the diff of the configurations. `meanwhile` is the step by the last good revision while a reload waits.
+    """
+
+    plan: Plan | None
+    left: tuple[Reason, ...] = ()
+    futile: tuple[Reason, ...] = ()
+    lines: tuple[LineChange, ...] = ()
+    meanwhile: Plan = field(default_factory=Nothing)

@@ -151,7 +151,7 @@ class ProbeResult(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Probe:
-    """A copy of a new server that makes its first health check, and gets no requests. See `planning/probes.py`."""
+    """A copy of a new server that makes its first health check, and gets no requests. See `plan/probes.py`."""
 
     id: int
     address: Address | None

@@ -21,7 +21,7 @@ import structlog
 
 from rosterd import __version__
 from rosterd.errors import RecordingError
-from rosterd.reconcile.planning.outcome import Outcome
+from rosterd.reconcile.state.outcome import Outcome
 from rosterd.recording.frames import Frame, FrameEncoder, Json, State, TimedDecision, advanced, json_of, whole
 from rosterd.services.table import ServiceTable
 from rosterd.system.files import MIB, parse_json, read_lines

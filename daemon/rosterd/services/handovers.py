@@ -2,7 +2,7 @@
 
 - The owner has only ever failed its health check, or it was deleted from the Compose project of the heir.
 - The heir has all protections of the owner.
-- A member of the heir passes its health check, which `reconcile/heir_checks` finds out.
+- A member of the heir passes its health check, which `reconcile/checks/successor_checks` finds out.
 
 A service that has never had a server keeps its routes: it may be closed for a protection that it cannot get.
 """

@@ -19,8 +19,9 @@ from rosterd.errors import SerfError
 from rosterd.model import Member, Running, members_of
 from rosterd.model.counters import NOTHING, Reading, Sample
 from rosterd.policy import ServersByBackend
-from rosterd.reconcile.state import HAProxyState, Membership
-from rosterd.reconcile.watches.counter_feed import Interest
+from rosterd.reconcile.observe.watches.counter_feed import Interest
+from rosterd.reconcile.state.haproxy import HAProxyState
+from rosterd.reconcile.state.membership import Membership
 from rosterd.releases import split
 from rosterd.releases.canary import Release, Rollback, Trial, version_of, withheld
 from rosterd.releases.comparison import Comparison

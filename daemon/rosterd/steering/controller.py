@@ -8,9 +8,9 @@ from functools import partial
 
 from rosterd.config.rollout import EditRollout
 from rosterd.policy import ServersByBackend
-from rosterd.reconcile.planning.outcome import Outcome
-from rosterd.reconcile.state import SharedState
-from rosterd.reconcile.watches.counter_feed import CounterFeed
+from rosterd.reconcile.observe.watches.counter_feed import CounterFeed
+from rosterd.reconcile.state.outcome import Outcome
+from rosterd.reconcile.state.shared import SharedState
 from rosterd.report import Report
 from rosterd.services.steering import Steering
 from rosterd.settings import ServiceSettings

@@ -16,7 +16,7 @@ from rosterd.proxy.outgoing_use import master_of
 from rosterd.proxy.reload import Master
 from rosterd.proxy.running_requests import RunningRequest, running_requests, still_running
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile.watches.counter_feed import CounterFeed, Interest
+from rosterd.reconcile.observe.watches.counter_feed import CounterFeed, Interest
 from rosterd.releases import deploy_query
 from rosterd.releases.evidence import History
 from rosterd.releases.routes import HISTORY, TRIAL

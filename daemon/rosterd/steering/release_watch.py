@@ -11,7 +11,7 @@ from rosterd.errors import ProxyError
 from rosterd.model import AdminState, Member, ServerKey, member_of
 from rosterd.policy.candidates import Ports
 from rosterd.proxy.config_text.steering_lines import can_split
-from rosterd.reconcile.watches.counter_feed import CounterFeed
+from rosterd.reconcile.observe.watches.counter_feed import CounterFeed
 from rosterd.releases import split
 from rosterd.releases.comparison import Batches
 from rosterd.releases.split import Pairs, Responses

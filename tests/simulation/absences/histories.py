@@ -225,5 +225,5 @@ async def run_history(directory: Path, seed: int) -> float:
         raise LawBroken(f"history {seed}, {setup_of(seed).name}: {error}{faults}") from None
     finally:
         for balancer in history.balancers:
-            await balancer.daemon.loop.reconciler.config_updater.close()
+            await balancer.daemon.loop.parts.writer.close()
     return history.gossip.now - START_S

@@ -10,7 +10,7 @@ from rosterd.model import AdminState
 from rosterd.model.member import MissingNode
 from rosterd.model.running import CheckFailure
 from rosterd.policy.inputs import Own
-from rosterd.reconcile.manual_notes import ManualNote
+from rosterd.reconcile.manual.stored import StoredState
 from testbed.members import record
 from tests.support.answers import status_answer
 from tests.support.explained import EMPTY, report
@@ -22,7 +22,7 @@ RANGE = record("web1", port="3001", port_count="2")
 PORTS = ("web1:3001", "web1:3002")
 KEYS = [("nodes", name) for name in PORTS]
 TIMED_OUT = {name: {"up": False, "check_failure": CheckFailure.CONNECT_TIMEOUT} for name in PORTS}
-NOTE = ManualNote(AdminState.MAINT, ADDRESS, "web1")
+NOTE = StoredState(AdminState.MAINT, ADDRESS, "web1")
 
 
 def problems(found):

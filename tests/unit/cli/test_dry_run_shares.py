@@ -10,7 +10,7 @@ import pytest
 
 from rosterd.cli.dry_run import with_shares
 from rosterd.model import AdminState, Backend, Desired, Nothing, Running, RunningServer, Runtime, Server, SetWeight
-from rosterd.reconcile.planning.diff import PlanningContext, compare
+from rosterd.reconcile.plan.diff import PlanningContext, compare
 from rosterd.settings import ServiceSettings, Settings
 from testbed.members import record, table_of
 from tests.support.rendering import EXTENDS, blueprint_of, compile_template

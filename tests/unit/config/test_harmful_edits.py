@@ -1,7 +1,7 @@
 import pytest
 
 from rosterd.config.harmful_edits import harm_of
-from rosterd.reconcile.catalog import declared_once
+from rosterd.reconcile.decide.catalog import declared_once
 from rosterd.settings import Settings
 from testbed.members import record, table_of
 from tests.simulation.manner import TEMPLATE

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd.reconcile.claims_file import ClaimsFile
+from rosterd.reconcile.decide.claims_file import ClaimsFile
 from rosterd.services.claims import StoredClaim
 from rosterd.services.routes import Route
 from rosterd_ctl.cli import app

@@ -9,7 +9,7 @@ import pytest
 
 from rosterd.model import MemberRecord
 from rosterd.paths import override_files
-from rosterd.reconcile.catalog import declared_once
+from rosterd.reconcile.decide.catalog import declared_once
 from rosterd.settings import Settings
 from rosterd_ctl.cluster import open_projects, settings, succession
 from rosterd_ctl.errors import Refused

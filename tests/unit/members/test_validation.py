@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from rosterd.escaping import escaped, printable, raw_of, shown_name
 from rosterd.members.validation import TagRules, parse_member, parse_status, template_tags
 from rosterd.model import AdminState, Member, MemberRecord, Quarantined, ServiceTags, Snapshot, Status
-from rosterd.reconcile.state import Membership
+from rosterd.reconcile.state.membership import Membership
 from rosterd.serf.node_names import nodes_of
 from rosterd.settings import PolicySettings, ServiceSettings
 from testbed.members import forms_of, hostile_records, hostile_text, record

@@ -10,7 +10,7 @@ from rosterd.model import AdminState
 from rosterd.policy import decide
 from rosterd.policy.candidates import Ports
 from rosterd.policy.inputs import Own
-from rosterd.reconcile.manual_notes import ManualNotes
+from rosterd.reconcile.manual.stored import StoredStates
 from rosterd.services.unused_tags import TagCheck
 from rosterd.settings import ServiceSettings
 from rosterd.weights.effective import Facts, weigh
@@ -155,16 +155,16 @@ def test_zone_has_the_capacity_of_all_ports():
     ],
 )
 def test_manual_state_of_a_whole_machine_follows_its_count(before, disabled, count, expected, reboots):
-    balancer, notes = Balancer(), ManualNotes()
+    balancer, stored = Balancer(), StoredStates()
     states = {("nodes", name): AdminState.MAINT for name in disabled}
     lines = balancer.receives(0, before, web(2)).lines
-    notes.follow(states, lines, balancer.table, 0.0)
+    stored.update_from_decision(states, lines, balancer.table, 0.0)
     if reboots:
         states, lines = {}, balancer.receives(1, before._replace(status=b"left"), web(2)).lines
-        notes.follow(states, lines, balancer.table, 0.0)
+        stored.update_from_decision(states, lines, balancer.table, 0.0)
     for now in (2, 3):
         decision = balancer.receives(now, machine(count=count), web(2))
-        notes.follow_ranges(balancer.table, Ports([NODES]), lines)
+        stored.update_from_ranges(balancer.table, Ports([NODES]), lines)
         lines = decision.lines
-        notes.follow(states, lines, balancer.table, 0.0)
-    assert sorted(name for _, name in notes.all) == expected
+        stored.update_from_decision(states, lines, balancer.table, 0.0)
+    assert sorted(name for _, name in stored.all) == expected

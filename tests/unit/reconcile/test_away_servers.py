@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import time
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -12,17 +11,19 @@ from ipaddress import IPv4Address
 import pytest
 from structlog.testing import capture_logs
 
-from rosterd.daemon.stored_away import away_fields, kept_in
-from rosterd.daemon.wiring import _forget
+from rosterd.daemon.answers import ForgetAnswers
+from rosterd.daemon.manual_states_file import ManualStatesFile
 from rosterd.model import AdminState, Server
 from rosterd.policy import decide
 from rosterd.policy.away import MAX_AWAY_SERVERS, away_lines
 from rosterd.policy.candidates import Ports
-from rosterd.reconcile.away_servers import KEEP_S
-from rosterd.reconcile.inert_lines import inert_lines
-from rosterd.reconcile.old_workers import gone_members
+from rosterd.reconcile.apply.old_workers import gone_members
+from rosterd.reconcile.decide.inert_lines import inert_lines
+from rosterd.reconcile.manual.away import KEEP_S
+from rosterd.reconcile.manual.states import Lasting
 from rosterd.recording.frames import FrameEncoder, TimedDecision, advanced, inputs_of, json_of
 from rosterd.settings import ServiceSettings
+from rosterd.system.state_writer import StateWriters
 from tests.simulation.laws import serving
 from tests.simulation.manner import DECLARED, RELOADING, TEMPLATE, Manner
 from tests.simulation.world import Node, World, world
@@ -63,15 +64,15 @@ class Fleet:
         await self.gossip(status="left")
 
     @property
-    def reconciler(self):
-        return self.balancer.loop.reconciler
+    def parts(self):
+        return self.balancer.loop.parts
 
     @property
     def report(self):
         return self.balancer.loop.report()
 
     def state(self, name="web-1"):
-        server = self.reconciler.haproxy.running.backends["nodes"].get(name)
+        server = self.parts.haproxy.running.backends["nodes"].get(name)
         return server.state if server else None
 
 
@@ -264,7 +265,7 @@ async def test_enable_while_no_daemon_runs_ends_the_state(fleet, worker, status)
         fleet.haproxy.config.write_text(outdated)
     await fleet.set("ready")
     await fleet.gossip(status="alive")
-    assert (fleet.state(), fleet.reconciler.haproxy.manual.notes.all) == (READY, {})
+    assert (fleet.state(), fleet.parts.manual.lasting.stored) == (READY, {})
 
 
 async def test_enable_of_one_port_leaves_the_last_machine_whole(fleet):
@@ -289,10 +290,12 @@ async def test_forget_ends_a_service_whose_members_are_dead(tmp_path, status, fa
         await fleet.join("web-1", "10.0.0.1", role="nodes", hosts="a.test")
         fleet.cluster.failures["web-1"] = failure
         await fleet.gossip(status=status)
-        assert await _forget(fleet.reconciler, None, None, b"nodes") == b"in use"
+        answers = ForgetAnswers(commands=fleet.parts.commands, missing=None, names=None, wakeup=fleet.parts.wakeup)
+        forget = partial(answers.forget, b"nodes")
+        assert await forget() == b"in use"
         await fleet.wait(1.0)
         assert bool(fleet.balancer.served_names) is (expected == "in use")
-        assert await _forget(fleet.reconciler, None, None, b"nodes") == expected.encode()
+        assert await forget() == expected.encode()
 
 
 async def test_drain_that_is_set_meanwhile_returns_as_a_drain(fleet):
@@ -308,7 +311,7 @@ async def test_forget_removes_the_server(fleet, is_enabled):
     await fleet.leave_with("maint")
     if is_enabled:
         await fleet.set("ready")
-    assert fleet.reconciler.forget_machine("one")
+    assert fleet.parts.commands.forget_machine("one")
     await fleet.wait(SOON_S)
     assert (fleet.state(), fleet.report.manual_notes) == (None, {})
 
@@ -316,7 +319,7 @@ async def test_forget_removes_the_server(fleet, is_enabled):
 @pytest.mark.parametrize("returns_at_once", [False, True])
 async def test_local_ready_removes_the_server_and_its_state(fleet, returns_at_once):
     await fleet.leave_with("maint")
-    assert fleet.reconciler.end_notes("web-1")
+    assert fleet.parts.commands.end_stored_states("web-1")
     await fleet.gossip(status="alive" if returns_at_once else "left")
     assert fleet.state() is (READY if returns_at_once else None)
 
@@ -335,7 +338,7 @@ async def test_member_that_claims_the_address_removes_the_server_for_good(fleet,
 async def test_return_at_another_address_ends_the_state(fleet, state):
     await fleet.leave_with(state)
     await fleet.gossip(status="alive", address="10.0.0.9")
-    assert (fleet.state(), fleet.reconciler.decider.overrides) == (READY, {})
+    assert (fleet.state(), fleet.parts.manual.current) == (READY, {})
 
 
 async def test_member_that_returns_damped_can_still_be_enabled(fleet):
@@ -380,10 +383,12 @@ async def test_recording_has_the_enabled_server(fleet):
     assert "web-1" in decide(inputs.table, inputs.services, inputs.view, inputs.limits, now).lines["nodes"]
 
 
-async def test_stored_line_keeps_its_age(fleet):
+async def test_stored_line_keeps_its_age(fleet, tmp_path):
     await fleet.leave_with("drain")
     before = replace(fleet.report.away[KEY], since=time.monotonic() - 1000)
-    after = kept_in(json.loads(json.dumps(away_fields({KEY: before}, ()))))[KEY]
+    ManualStatesFile(tmp_path, writers := StateWriters()).save_soon(Lasting({}, {KEY: before}, {}))
+    await writers.retry()
+    after = ManualStatesFile(tmp_path, StateWriters()).read().away[KEY]
     assert (after.line, after.state) == (before.line, DRAIN)
     assert after.since == pytest.approx(before.since, abs=5)
 

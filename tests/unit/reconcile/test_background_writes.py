@@ -34,7 +34,7 @@ async def turns(loop: Loop, number: int) -> None:
     """Make turns, without waiting for the file."""
     for _ in range(number):
         loop.now += 0.1
-        await loop.reconciler.reconcile()
+        await loop.parts.reconciler.reconcile()
 
 
 async def begin_update(loop: Loop) -> None:
@@ -62,11 +62,11 @@ async def test_change_does_not_wait_for_the_update_of_the_file(loop: Loop) -> No
     assert names_on_disk(loop) == ["web-1"]
     loop.check.gate.set()
     async with asyncio.timeout(60.0):
-        await loop.reconciler.wakeup.wait()
+        await loop.parts.wakeup.wait()
     assert names_on_disk(loop) == ["web-1", "web-2"]
     await turns(loop, 1)
     assert loop.report().config_file_pending
-    assert loop.reconciler.seconds_to_next_pass() <= PAUSE_S
+    assert loop.parts.runner.seconds_to_next_pass() <= PAUSE_S
     await loop.turns(1, step_s=PAUSE_S)
     assert names_on_disk(loop) == ["web-1", "web-2", "web-3"]
     await turns(loop, 1)
@@ -85,7 +85,7 @@ async def test_changes_without_a_pause_are_in_the_file_after_the_maximum_delay(l
         late = known - len(names_on_disk(loop))
         assert late <= SETTINGS.reload.file_max_delay_s + 2, "a member joins each second"
         loop.now += 0.6
-        await loop.reconciler.config_updater.wait_for_file()
+        await loop.parts.writer.wait_for_file()
     assert known > 80
 
 
@@ -95,8 +95,8 @@ async def test_turn_without_haproxy_ends_when_the_file_has_the_newest_text(loop:
     await loop.haproxy.stop()
     loop.members(*MEMBERS[:3])
     loop.now += 1.0
-    turn = asyncio.create_task(loop.reconciler.reconcile())
-    await until(lambda: loop.reconciler.haproxy.running is None)
+    turn = asyncio.create_task(loop.parts.reconciler.reconcile())
+    await until(lambda: loop.parts.haproxy.running is None)
     assert names_on_disk(loop) == ["web-1"]
     loop.check.gate.set()
     await turn
@@ -109,11 +109,11 @@ async def test_reload_waits_for_the_end_of_an_update(loop: Loop) -> None:
     loop.rollout.propose(blueprint(SETTINGS, "frontend traffic\n    mode http\n"))
     await turns(loop, 1)
     loop.now += SETTINGS.reload.debounce_s
-    turn = asyncio.create_task(loop.reconciler.reconcile())
-    assert loop.reconciler.config_updater.reloads == 1
+    turn = asyncio.create_task(loop.parts.reconciler.reconcile())
+    assert loop.parts.reloads.succeeded == 1
     loop.check.gate.set()
     await turn
-    assert loop.reconciler.config_updater.reloads == 2
+    assert loop.parts.reloads.succeeded == 2
     assert "frontend traffic" in loop.haproxy.config.read_text(encoding="utf-8")
 
 
@@ -130,14 +130,14 @@ async def test_reload_that_waits_for_old_workers_does_not_wait_for_an_update(loo
     await turns(loop, 4)
     assert loop.check.is_under_way
     assert loop.haproxy.weights() == {"web-1": 100, "web-2": 100, "web-3": 100}
-    assert loop.reconciler.config_updater.reloads == 1
+    assert loop.parts.reloads.succeeded == 1
 
 
 async def test_stop_waits_for_an_update_and_writes_the_newest_text(loop: Loop) -> None:
     await begin_update(loop)
     loop.members(*MEMBERS[:3])
     await turns(loop, 4)
-    flush = asyncio.create_task(loop.reconciler.flush())
+    flush = asyncio.create_task(loop.parts.apply.flush())
     loop.check.gate.set()
     await flush
     assert names_on_disk(loop) == ["web-1", "web-2", "web-3"]
@@ -148,7 +148,7 @@ async def test_cancelled_update_leaves_the_old_file_and_no_candidate(loop: Loop)
     before = {path.name for path in loop.directory.iterdir()}
     await begin_update(loop)
     assert {path.name for path in loop.directory.iterdir()} > before
-    await loop.reconciler.config_updater.close()
+    await loop.parts.writer.close()
     assert {path.name for path in loop.directory.iterdir()} == before
     assert names_on_disk(loop) == ["web-1"]
 
@@ -158,11 +158,11 @@ async def test_failed_update_is_retried_after_the_back_off(loop: Loop) -> None:
     await begin_update(loop)
     loop.check.error = ProxyBinaryError("not installed")
     loop.check.gate.set()
-    await loop.reconciler.config_updater.wait_for_file()
+    await loop.parts.writer.wait_for_file()
     await turns(loop, 1)
     assert loop.report().action_error == "not installed"
     assert loop.report().config_file_pending
-    assert loop.reconciler.config_updater.due_at == pytest.approx(loop.now - 0.1 + SETTINGS.reload.backoff_first_s)
+    assert loop.parts.apply.due_at(loop.now) == pytest.approx(loop.now - 0.1 + SETTINGS.reload.backoff_first_s)
     loop.check.error = None
     await loop.turns(1, step_s=SETTINGS.reload.backoff_first_s)
     assert names_on_disk(loop) == ["web-1", "web-2"]
@@ -176,7 +176,7 @@ async def test_bug_in_an_update_is_logged_by_the_loop(loop: Loop) -> None:
     loop.check.gate.set()
     stop = asyncio.Event()
     with capture_logs() as logs:
-        running = asyncio.create_task(loop.reconciler.run(stop))
+        running = asyncio.create_task(loop.parts.runner.run(stop))
         await until(lambda: "reconcile.failed" in [line["event"] for line in logs])
     loop.check.error = None
     stop.set()

@@ -1,6 +1,6 @@
 import pytest
 
-from rosterd.reconcile.claims_file import ClaimsFile
+from rosterd.reconcile.decide.claims_file import ClaimsFile
 from rosterd.services.claims import StoredClaim
 from rosterd.services.routes import Route
 

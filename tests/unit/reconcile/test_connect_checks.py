@@ -7,7 +7,7 @@ import pytest
 
 from rosterd.members.table import EMPTY, advance
 from rosterd.policy import decide
-from rosterd.reconcile import connect_checks
+from rosterd.reconcile.checks import connect_checks
 from rosterd.settings import ServiceSettings
 from tests.support.deciding import LIMITS, VIEW, names, web
 from tests.support.loop import SETTINGS, TEMPLATE, blueprint, loop_beside_haproxy
@@ -40,7 +40,7 @@ async def checks_for(tmp_path, options, connections):
         for status in ("alive", "failed"):
             loop.members(web(1, status), web(2), web(3))
             await loop.turns(3, step_s=1.0)
-        loop.reconciler.connect_checks.close()
+        loop.parts.connect_checks.close()
         checks = connect_checks.ConnectChecks(connections, lambda: None)
         checks.update_from(loop.decisions[-1][0])
         await asyncio.sleep(0)

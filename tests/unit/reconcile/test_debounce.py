@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.reconcile.debounced_reload import Debounce, DebounceTimes
+from rosterd.reconcile.debounce import Debounce, DebounceTimes
 
 
 def fires(pace: DebounceTimes, touches: Sequence[float]) -> list[float]:

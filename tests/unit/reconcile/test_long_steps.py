@@ -17,9 +17,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import rosterd
-from rosterd.daemon.stored_notes import StoredNotes
+from rosterd.daemon.manual_states_file import ManualStatesFile, restore_and_keep
 from rosterd.model import AdminState, MemberRecord
-from rosterd.reconcile.manual_notes import ManualNotes
 from rosterd.system.event_loop import MAX_AT_ONCE, LongSteps
 from rosterd.system.state_writer import StateWriters
 from testbed.members import clusters, record
@@ -87,16 +86,16 @@ def test_turns_have_the_same_results_with_and_without_threads(replies: list[list
 async def test_manual_states_are_stored_although_a_thread_changes_them(tmp_path):
     async with loop_beside_haproxy(tmp_path) as other:
         loop = Loop(tmp_path, other.haproxy, SETTINGS, BLUEPRINT, steps=AlwaysApart())
-        StoredNotes(tmp_path, loop.reconciler.haproxy.manual.notes, loop.writers)
+        restore_and_keep(loop.parts.manual, ManualStatesFile(tmp_path, loop.writers))
         loop.members(record("web1"), record("web2", "10.0.0.2"))
         await loop.turns(3)
         for act in partial(loop.haproxy.execute, "set server nodes/web1 state maint"), loop.haproxy.restart:
             act()
             await loop.turns(3)
             await loop.writers.retry()
-        noted = loop.reconciler.haproxy.manual.notes.all["nodes", "web1"]
-    StoredNotes(tmp_path, stored := ManualNotes(), StateWriters())
-    assert stored.all == {("nodes", "web1"): replace(noted, state=AdminState.MAINT, is_pending=True)}
+        noted = loop.parts.manual.lasting.stored["nodes", "web1"]
+    stored = ManualStatesFile(tmp_path, StateWriters()).read().stored
+    assert stored == {("nodes", "web1"): replace(noted, state=AdminState.MAINT, is_pending=False)}
 
 
 class RendererApart(ScriptedRenderer):

@@ -6,7 +6,7 @@ import pytest
 
 from rosterd.model.counters import Counters
 from rosterd.model.running import CheckFailure
-from rosterd.reconcile.overload import LASTS_S, Overload
+from rosterd.reconcile.observe.overload import LASTS_S, Overload
 from testbed.reports import RUNNING, SEEN
 
 KEY = "nodes", SEEN.name

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from rosterd.model import AdminState, Running, RunningServer, SetWeight, Wait
 from rosterd.proxy.runtime_api.worker import MAX_ASKED, PartialQuery
-from rosterd.reconcile.observer import MAX_EFFECT_POLL_S, MIN_PAUSE_FACTOR, MIN_SERVERS, PollSchedule
+from rosterd.reconcile.observe.poll_schedule import MAX_EFFECT_POLL_S, MIN_PAUSE_FACTOR, MIN_SERVERS, PollSchedule
 
 NOW = 1000.0
 AWAITED = (Wait("nodes", "web-1", "it drains"),)
@@ -35,7 +35,7 @@ FEW, MANY = running(MIN_SERVERS - 1), running(MIN_SERVERS)
 def after_look(took_s: float = 0.0, interval_s: float = 5.0, found: Running | None = MANY) -> PollSchedule:
     """Return the next look after one at all servers that has just ended."""
     look = PollSchedule(NOW)
-    look.note(found, None, took_s=took_s, interval_s=interval_s, now=NOW)
+    look.record_poll(found, None, took_s=took_s, interval_s=interval_s, now=NOW)
     return look
 
 
@@ -78,7 +78,7 @@ def test_look_at_some_servers_does_not_postpone_the_look_at_all_servers() -> Non
     look.request(NOW + 1.0)
     assert look.due_at < NOW + 1.1
     assert look.servers(MANY, look.due_at) == some
-    look.note(MANY, some, took_s=0.001, interval_s=5.0, now=NOW + 1.1)
+    look.record_poll(MANY, some, took_s=0.001, interval_s=5.0, now=NOW + 1.1)
     assert look.due_at == NOW + 5.0
     assert look.servers(MANY, look.due_at) is None
 
@@ -110,7 +110,7 @@ def test_looks_for_an_effect_are_made_at_growing_intervals(took_s: float, reques
     """They never take more than a part of the time."""
     look, now, waits = after_look(), NOW, []
     for _ in range(requests):
-        look.note(MANY, None, took_s=took_s, interval_s=100.0, now=now)
+        look.record_poll(MANY, None, took_s=took_s, interval_s=100.0, now=now)
         look.request(now)
         waits.append(look.due_at - now)
         now = look.due_at

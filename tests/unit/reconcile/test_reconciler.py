@@ -31,14 +31,14 @@ async def loop(tmp_path: Path) -> AsyncIterator[Loop]:
 
 def served(loop: Loop) -> dict[str, int]:
     """Return the servers that HAProxy has, with their weights."""
-    running = loop.reconciler.haproxy.running
+    running = loop.parts.haproxy.running
     assert running is not None
     return {name: server.weight for name, server in running.backends.get("nodes", {}).items()}
 
 
 async def test_first_complete_state_is_reloaded_without_a_debounce(loop: Loop) -> None:
     await loop.turns(1)
-    assert loop.reconciler.config_updater.reloads == 1
+    assert loop.parts.reloads.succeeded == 1
     await loop.turns(1)
     assert loop.report().complete
     assert "server web-1 10.0.0.1:3000" in loop.haproxy.config.read_text()
@@ -48,18 +48,18 @@ async def test_first_complete_state_is_reloaded_without_a_debounce(loop: Loop) -
 
 async def test_reload_is_recorded_with_its_reasons_and_the_time_of_the_file(loop: Loop) -> None:
     await loop.turns(1)
-    last = loop.reconciler.config_updater.last_reload
+    last = loop.parts.reloads.last
     assert last is not None
     assert (last.at, last.error) == (loop.now, "")
     assert last.reasons[0].startswith("template or settings: unknown to ")
-    assert loop.reconciler.config_updater.generation == loop.reconciler.decider.generation
+    assert loop.parts.writer.generation == loop.parts.decisions.generation
 
 
 async def test_nothing_is_decided_before_the_agent_has_answered(tmp_path: Path) -> None:
     """An existing file stays as it is until then, for a bounded time."""
     async with loop_beside_haproxy(tmp_path, SETTINGS) as loop:
         await loop.turns(3)
-        assert loop.reconciler.decider.decision is None
+        assert loop.parts.decisions.decision is None
         assert loop.haproxy.config.read_text() == ""
 
 
@@ -69,12 +69,12 @@ async def test_join_adds_a_server_and_gives_it_weight_after_its_first_check(loop
     await loop.turns(1)
     assert isinstance(loop.report().planned.plan, Runtime)
     assert served(loop)["web-2"] == 0
-    assert loop.reconciler.config_updater.is_write_pending
+    assert loop.parts.writer.is_write_pending
     async with asyncio.timeout(30.0):
-        await loop.reconciler.wakeup.wait()  # the next step needs no further reason
+        await loop.parts.wakeup.wait()  # the next step needs no further reason
     await loop.turns(2)
     assert served(loop)["web-2"] == 100
-    assert loop.reconciler.config_updater.reloads == 1, "no reload but the first"
+    assert loop.parts.reloads.succeeded == 1, "no reload but the first"
 
 
 async def test_members_that_join_while_a_pass_renders_are_added_by_that_pass(loop: Loop) -> None:
@@ -104,7 +104,7 @@ async def test_first_failed_check_is_noticed_before_the_server_goes_down(tmp_pat
             pauses_s = []
             for _ in range(10):
                 await loop.turns(1, step_s=0.7)
-                pauses_s.append(loop.reconciler.seconds_to_next_pass())
+                pauses_s.append(loop.parts.runner.seconds_to_next_pass())
             longest_s.append(max(pauses_s))
     assert longest_s[1] < 0.21 < longest_s[0]
 
@@ -118,7 +118,7 @@ async def test_first_failed_check_is_noticed_as_early_on_a_busy_machine(tmp_path
         loop.tick_s = 0.02
         for _ in range(10):
             await loop.turns(1, step_s=0.7)
-            assert loop.reconciler.seconds_to_next_pass() <= 0.2
+            assert loop.parts.runner.seconds_to_next_pass() <= 0.2
 
 
 async def test_server_with_too_many_checks_needs_a_reload_with_a_longer_interval(tmp_path: Path) -> None:
@@ -137,11 +137,11 @@ async def test_server_with_too_many_checks_needs_a_reload_with_a_longer_interval
         assert (changed["was_s"], changed["interval_s"], changed["servers"]) == (2.0, 4.0, 3)
         assert loop.report().check_interval_factors == {"nodes": 2}
         assert "fullconn 4\n" in loop.haproxy.config.read_text()
-        assert loop.reconciler.config_updater.reloads == 2
+        assert loop.parts.reloads.succeeded == 2
         loop.members(*members[:2])
         await loop.turns(6, step_s=5.0)
         assert loop.report().check_interval_factors == {"nodes": 2}
-        assert loop.reconciler.config_updater.reloads == 2
+        assert loop.parts.reloads.succeeded == 2
 
 
 async def test_restarted_daemon_keeps_the_check_intervals_of_the_file(tmp_path: Path) -> None:
@@ -158,21 +158,21 @@ async def test_restarted_daemon_keeps_the_check_intervals_of_the_file(tmp_path: 
         again.members(*members[:2])
         await again.turns(3)
         assert again.report().check_interval_factors == {"nodes": 2}
-        assert again.reconciler.config_updater.reloads == 0
+        assert again.parts.reloads.succeeded == 0
 
 
 async def test_state_of_a_server_outside_the_services_is_not_manual(loop: Loop) -> None:
     """Such a server is `disabled` by its own line."""
     await loop.turns(3)
-    running = loop.reconciler.haproxy.running
+    running = loop.parts.haproxy.running
     assert running is not None
     disabled = replace(running.backends["nodes"]["web-1"], state=AdminState.MAINT)
-    await loop.reconciler.observer.see(
+    await loop.parts.observer.record(
         replace(running, backends={**running.backends, "mail": {"mx1": disabled}}), loop.clock()
     )
-    assert loop.reconciler.decider.overrides == {}
-    await loop.reconciler.observer.see(replace(running, backends={"nodes": {"web-1": disabled}}), loop.clock())
-    assert loop.reconciler.decider.overrides == {("nodes", "web-1"): AdminState.MAINT}
+    assert loop.parts.manual.current == {}
+    await loop.parts.observer.record(replace(running, backends={"nodes": {"web-1": disabled}}), loop.clock())
+    assert loop.parts.manual.current == {("nodes", "web-1"): AdminState.MAINT}
 
 
 async def test_manual_state_ends_with_its_worker_where_only_reloads_are_used(tmp_path: Path) -> None:
@@ -181,14 +181,14 @@ async def test_manual_state_ends_with_its_worker_where_only_reloads_are_used(tmp
     async with loop_beside_haproxy(tmp_path, by_reload) as loop:
         loop.members(record("web-1"))
         await loop.turns(3)
-        running = loop.reconciler.haproxy.running
+        running = loop.parts.haproxy.running
         assert running is not None
         disabled = replace(running.backends["nodes"]["web-1"], state=AdminState.MAINT)
-        await loop.reconciler.observer.see(replace(running, backends={"nodes": {"web-1": disabled}}), loop.clock())
-        await loop.reconciler.observer.see(replace(running, pid=running.pid + 1), loop.clock())
-        assert loop.reconciler.haproxy.manual.all == {("nodes", "web-1"): AdminState.MAINT}
+        await loop.parts.observer.record(replace(running, backends={"nodes": {"web-1": disabled}}), loop.clock())
+        await loop.parts.observer.record(replace(running, pid=running.pid + 1), loop.clock())
+        assert loop.parts.manual._worker.all == {("nodes", "web-1"): AdminState.MAINT}
         await loop.turns(2)
-        assert loop.reconciler.haproxy.manual.all == {}
+        assert loop.parts.manual._worker.all == {}
 
 
 async def test_new_worker_gets_the_manual_state_of_a_server_that_a_refused_edit_left_out(loop: Loop) -> None:
@@ -198,7 +198,7 @@ async def test_new_worker_gets_the_manual_state_of_a_server_that_a_refused_edit_
     loop.haproxy.execute("set server nodes/web-1 state drain")
     await loop.turns(1)
     manual = {("nodes", "web-1"): AdminState.DRAIN}
-    assert loop.reconciler.decider.overrides == manual
+    assert loop.parts.manual.current == manual
     service = SETTINGS.services[0].model_copy(update={"match": {"team": "a"}})
     loop.rollout.propose(blueprint(SETTINGS.model_copy(update={"services": (service,)})))
     loop.check.error = ConfigRefused("unknown keyword")
@@ -207,13 +207,13 @@ async def test_new_worker_gets_the_manual_state_of_a_server_that_a_refused_edit_
     assert loop.rollout.error.startswith("unknown keyword")
     loop.check.error = None
     await loop.turns(2)
-    assert loop.reconciler.haproxy.manual.shown == manual
+    assert loop.parts.manual._worker.shown == manual
 
 
 async def test_report_shows_if_gossip_is_encrypted(loop: Loop) -> None:
     """Status and page warn if it is not encrypted and no network is configured."""
     assert loop.report().encrypted is None
-    loop.reconciler.agent_listener.snapshot_read(Snapshot(records=(record("web-1"),), health_score=0, encrypted=True))
+    loop.parts.agent_listener.snapshot_read(Snapshot(records=(record("web-1"),), health_score=0, encrypted=True))
     assert loop.report().encrypted is True
 
 
@@ -230,12 +230,12 @@ async def test_file_is_updated_once_changes_pause(loop: Loop) -> None:
     await loop.turns(3)
     loop.members(record("web-1"), record("web-2", "10.0.0.2"))
     await loop.turns(3)
-    assert loop.reconciler.config_updater.is_write_pending
+    assert loop.parts.writer.is_write_pending
     assert loop.report().config_file_pending
     assert "web-2" not in loop.haproxy.config.read_text()
     await loop.turns(1, step_s=5.0)
     assert "web-2" in loop.haproxy.config.read_text()
-    assert not loop.reconciler.config_updater.is_write_pending
+    assert not loop.parts.writer.is_write_pending
 
 
 async def test_refused_command_is_a_reason_to_reload(loop: Loop) -> None:
@@ -251,7 +251,7 @@ async def test_refused_command_is_a_reason_to_reload(loop: Loop) -> None:
     assert [reason.detail for reason in plan.reasons] == ["nodes/web-2: HAProxy refused: No such backend."]
     loop.haproxy.refuse("add server", "")
     await loop.turns(1, step_s=1.0)
-    assert loop.reconciler.config_updater.reloads == 2
+    assert loop.parts.reloads.succeeded == 2
     assert "web-2" in loop.haproxy.config.read_text()
 
 
@@ -260,10 +260,10 @@ async def test_reload_for_an_edit_is_debounced(loop: Loop) -> None:
     edited = blueprint(SETTINGS, "# a comment\nfrontend traffic\n    mode http\n")
     loop.rollout.propose(edited)
     await loop.turns(1)
-    assert loop.reconciler.config_updater.due_at == pytest.approx(loop.now + 1.0)
-    assert loop.reconciler.seconds_to_next_pass() <= 1.0
+    assert loop.parts.apply.due_at(loop.now) == pytest.approx(loop.now + 1.0)
+    assert loop.parts.runner.seconds_to_next_pass() <= 1.0
     await loop.turns(1, step_s=1.0)
-    assert loop.reconciler.config_updater.reloads == 2
+    assert loop.parts.reloads.succeeded == 2
     assert loop.rollout.last_good == edited
 
 
@@ -290,7 +290,7 @@ async def test_new_member_is_served_by_the_proven_blueprint_while_a_candidate_wa
     loop.rollout.propose(blueprint(SETTINGS, "frontend traffic\n    mode http\n"))
     loop.members(record("web-1"), record("web-2", "10.0.0.2"))
     await loop.turns(3, step_s=0.1)
-    assert loop.reconciler.config_updater.reloads == 1
+    assert loop.parts.reloads.succeeded == 1
     assert served(loop)["web-2"] == 100
 
 
@@ -327,7 +327,7 @@ async def test_file_is_kept_up_to_date_while_haproxy_is_away(loop: Loop) -> None
     with capture_logs() as logs:
         await loop.turns(2, step_s=1.0)
     assert "proxy.lost" in [line["event"] for line in logs]
-    assert loop.reconciler.haproxy.running is None
+    assert loop.parts.haproxy.running is None
     loop.members(record("web-1"), record("web-2", "10.0.0.2"))
     await loop.turns(1)
     assert "web-2" in loop.haproxy.config.read_text()
@@ -340,7 +340,7 @@ async def test_haproxy_is_read_again_after_a_garbled_answer(loop: Loop) -> None:
     await loop.turns(1)
     loop.haproxy.mood = Mood.GARBLED
     await loop.turns(1, step_s=1.0)
-    assert loop.reconciler.haproxy.running is None
+    assert loop.parts.haproxy.running is None
     loop.haproxy.mood = Mood.WELL
     await loop.turns(3, step_s=1.0)
     assert served(loop)["web-2"] == 100
@@ -348,7 +348,7 @@ async def test_haproxy_is_read_again_after_a_garbled_answer(loop: Loop) -> None:
 
 async def test_stale_members_stay_in_service(loop: Loop) -> None:
     await loop.turns(3)
-    loop.reconciler.agent_listener.agent_lost(SerfUnreachable("no answer"))
+    loop.parts.agent_listener.agent_lost(SerfUnreachable("no answer"))
     with capture_logs() as logs:
         await loop.turns(1, step_s=SETTINGS.policy.stale_after_s + 1.0)
     assert "members.went_stale" in [line["event"] for line in logs]
@@ -372,13 +372,13 @@ async def test_candidate_that_fails_with_the_present_members_is_rejected(loop: L
 
 async def test_return_of_haproxy_ends_the_back_off(loop: Loop) -> None:
     await loop.turns(3)
-    loop.reconciler.config_updater.on_bug()
+    loop.parts.retries.back_off_both()
     await loop.haproxy.stop()
     await loop.turns(1)
     await loop.haproxy.start()
     await loop.turns(1, step_s=SETTINGS.reload.backoff_first_s / 2)
-    loop.reconciler.config_updater.request_reload(loop.reconciler.decider.outcome.desired, at_once=True)
-    assert loop.reconciler.config_updater.due_at == loop.now
+    loop.parts.debounced.request(loop.parts.decisions.outcome.desired, at_once=True)
+    assert loop.parts.apply.due_at(loop.now) == loop.now
 
 
 async def test_text_that_haproxy_does_not_run_is_not_kept_as_good(tmp_path: Path) -> None:
@@ -393,7 +393,7 @@ async def test_text_that_haproxy_does_not_run_is_not_kept_as_good(tmp_path: Path
             await loop.turns(3)
             await loop.turns(2, step_s=5.0)
         assert "text.not_applied" in [line["event"] for line in logs]
-        assert loop.reconciler.config_updater.reloads == 1
+        assert loop.parts.reloads.succeeded == 1
         assert "fullconn 3" in loop.haproxy.config.read_text()
         assert loop.file.read_good() == good
 
@@ -402,11 +402,11 @@ async def test_unreadable_configuration_file_is_an_error_and_not_absent(loop: Lo
     """HAProxy may still run, and the file may be readable again in a moment."""
     await loop.turns(3)
     kept = loop.directory / f"{loop.haproxy.config.name}.good"
-    assert loop.reconciler.config_updater.last_good_config() == loop.haproxy.config.read_text()
+    assert loop.parts.disk.last_good() == loop.haproxy.config.read_text()
     for path in (loop.haproxy.config, kept):
         path.unlink()
         path.mkdir()
-    sync = loop.reconciler.config_updater
-    assert sync.has_file
-    assert (sync.config_on_disk(), sync.last_good_config()) == (None, None)
+    disk = loop.parts.disk
+    assert disk.exists
+    assert (disk.read(), disk.last_good()) == (None, None)
     assert str(loop.haproxy.config) in loop.report().action_error

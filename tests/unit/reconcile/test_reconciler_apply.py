@@ -14,7 +14,7 @@ from structlog.typing import EventDict
 from rosterd.config.last_good import read_good_template
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Reload, Runtime
-from rosterd.reconcile.state import GONE_AFTER_S, UNRESPONSIVE_AFTER_S
+from rosterd.reconcile.observe.silence import GONE_AFTER_S, UNRESPONSIVE_AFTER_S
 from testbed.members import record
 from tests.support.haproxy_fake import Mood
 from tests.support.loop import SETTINGS, TEMPLATE, Loop, blueprint, loop_beside_haproxy
@@ -81,12 +81,12 @@ async def test_reload_without_effect_rejects_the_candidate_and_restores_the_last
     assert rejected["error"].startswith("HAProxy reloaded, but it still differs: nodes/web-1 at 10.0.0.1 port 3000")
     states = [loop.rollout.goes_back]
     loop.haproxy.leaves_out = frozenset()
-    before = loop.reconciler.config_updater.reloads
+    before = loop.parts.reloads.succeeded
     await loop.turns(1)
     plan = loop.report().planned.plan
     assert isinstance(plan, Reload)
     assert [reason.detail for reason in plan.reasons] == ["back to the last good settings and template"]
-    assert loop.reconciler.config_updater.reloads == before + 1
+    assert loop.parts.reloads.succeeded == before + 1
     assert [*states, loop.rollout.goes_back] == [True, False]
     assert "frontend traffic" not in loop.haproxy.config.read_text()
 
@@ -122,8 +122,8 @@ async def test_runtime_socket_without_its_file_is_restored_by_two_reloads(loop: 
     """A new worker inherits the listener of the deleted file, so the first reload closes the listener."""
     loop.haproxy.runtime_socket.unlink()
     await loop.turns(1)
-    assert loop.reconciler.haproxy.running is None
-    assert loop.reconciler.observer.relayed is not None
+    assert loop.parts.haproxy.running is None
+    assert loop.parts.observer.relayed is not None
     with capture_logs() as logs:
         await loop.turns(2, step_s=GONE_AFTER_S)
     (reloaded,) = named(logs, "proxy.reloaded")
@@ -131,7 +131,7 @@ async def test_runtime_socket_without_its_file_is_restored_by_two_reloads(loop: 
         "HAProxy runs, but there is nothing at proxy.runtime_socket: it is made anew",
     ]
     assert [f"{SETTINGS.proxy.runtime_socket}" in text for text in loop.check.checked[-2:]] == [False, False]
-    assert loop.reconciler.haproxy.running is not None
+    assert loop.parts.haproxy.running is not None
 
 
 async def test_haproxy_is_not_reloaded_while_its_first_worker_starts(loop: Loop) -> None:
@@ -140,18 +140,18 @@ async def test_haproxy_is_not_reloaded_while_its_first_worker_starts(loop: Loop)
     await loop.turns(3, step_s=UNRESPONSIVE_AFTER_S)
     await loop.haproxy.start()
     loop.haproxy.runtime_socket.unlink()
-    reloads = loop.reconciler.config_updater.reloads
+    reloads = loop.parts.reloads.succeeded
     await loop.turns(4, step_s=0.9 * GONE_AFTER_S / 4)
-    assert loop.reconciler.config_updater.reloads == reloads
+    assert loop.parts.reloads.succeeded == reloads
     await loop.turns(2, step_s=GONE_AFTER_S)
-    assert loop.reconciler.config_updater.reloads == reloads + 1
+    assert loop.parts.reloads.succeeded == reloads + 1
 
 
 async def test_worker_that_hangs_is_replaced(loop: Loop) -> None:
     """Its master answers, and a reload starts a worker that answers too."""
     loop.haproxy.worker_mood = Mood.GARBLED
     await loop.turns(1)
-    assert loop.reconciler.observer.silence.reason == ""
+    assert loop.parts.observer.silence.reason == ""
     with capture_logs() as logs:
         await loop.turns(2, step_s=UNRESPONSIVE_AFTER_S)
     (reloaded,) = named(logs, "proxy.reloaded")
@@ -168,7 +168,7 @@ async def test_change_by_another_client_is_logged_as_drift_and_corrected(loop: L
     with capture_logs() as logs:
         await loop.turns(2)
     assert named(logs, "proxy.drifted") == []
-    running = loop.reconciler.haproxy.running
+    running = loop.parts.haproxy.running
     assert running is not None
     assert running.backends["nodes"]["web-1"].weight == 100
 
@@ -183,10 +183,10 @@ async def test_runtime_api_that_fails_twice_is_replaced_by_a_reload(loop: Loop) 
         "the daemon reads again what HAProxy runs",
         "HAProxy is reloaded instead",
     ]
-    assert loop.reconciler.updater.prefers_reload
+    assert loop.parts.runtime_updater.prefers_reload
     await loop.turns(3, step_s=1.0)
-    assert loop.reconciler.config_updater.reloads == 2
-    assert not loop.reconciler.updater.prefers_reload
+    assert loop.parts.reloads.succeeded == 2
+    assert not loop.parts.runtime_updater.prefers_reload
 
 
 async def test_candidate_without_a_line_for_a_member_is_rejected(loop: Loop) -> None:
@@ -213,7 +213,7 @@ async def test_manual_state_is_kept_after_a_reload(loop: Loop) -> None:
         await loop.turns(4, step_s=1.0)
     assert len(named(logs, "proxy.reloaded")) == 1
     assert named(logs, "server.manual_state_cleared") == []
-    running = loop.reconciler.haproxy.running
+    running = loop.parts.haproxy.running
     assert running is not None
     assert running.backends["nodes"]["web-2"].state is AdminState.DRAIN
 

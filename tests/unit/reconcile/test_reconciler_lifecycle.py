@@ -14,8 +14,8 @@ from structlog.testing import capture_logs
 
 from rosterd.errors import SerfUnreachable
 from rosterd.model import MemberRecord, Snapshot
-from rosterd.reconcile.reconciler import BEGIN_WITHIN_S, LOG_WITHIN_S
-from rosterd.reconcile.state import STARTS_WITHIN_S
+from rosterd.reconcile.startup import BEGIN_WITHIN_S, LOG_WITHIN_S
+from rosterd.reconcile.state.reachability import STARTS_WITHIN_S
 from rosterd.settings import PolicySettings
 from rosterd.system.sd_notify import Notifier
 from testbed.members import record
@@ -56,17 +56,17 @@ def received(manager: socket.socket) -> list[str]:
 async def test_loop_runs_until_it_is_stopped_and_then_writes_the_file(loop: Loop, manager: socket.socket) -> None:
     """HAProxy may be started from the file afterwards."""
     stop = asyncio.Event()
-    running = asyncio.create_task(loop.reconciler.run(stop))
+    running = asyncio.create_task(loop.parts.runner.run(stop))
     await until(lambda: loop.report().complete)
-    version = loop.reconciler.version
+    version = loop.parts.runner.version
     loop.members(record("web-1"), record("web-2", "10.0.0.2"))
-    await until(lambda: loop.reconciler.config_updater.is_write_pending)
+    await until(lambda: loop.parts.writer.is_write_pending)
     assert "web-2" not in loop.haproxy.config.read_text()
     stop.set()
     async with asyncio.timeout(WITHIN_S):
         await running
     assert "web-2" in loop.haproxy.config.read_text()
-    assert loop.reconciler.version > version
+    assert loop.parts.runner.version > version
     assert received(manager) == ["READY=1", "STOPPING=1"]
 
 
@@ -77,11 +77,11 @@ async def test_bug_in_a_turn_does_not_end_the_loop(loop: Loop) -> None:
     loop.members(record("web-1"), record("web-2", "10.0.0.2"))
     loop.renderer.error = ArithmeticError("a bug")
     with capture_logs() as logs:
-        running = asyncio.create_task(loop.reconciler.run(stop))
+        running = asyncio.create_task(loop.parts.runner.run(stop))
         await until(lambda: "reconcile.failed" in [line["event"] for line in logs])
-    assert loop.reconciler.haproxy.running is None
-    loop.reconciler.config_updater.request_reload(loop.reconciler.decider.outcome.desired, at_once=True)
-    assert loop.reconciler.config_updater.due_at > loop.now
+    assert loop.parts.haproxy.running is None
+    loop.parts.debounced.request(loop.parts.decisions.outcome.desired, at_once=True)
+    assert loop.parts.apply.due_at(loop.now) > loop.now
     stop.set()
     async with asyncio.timeout(WITHIN_S):
         await running
@@ -99,7 +99,7 @@ async def test_bug_in_the_report_of_a_turn_does_not_end_the_loop(loop: Loop) -> 
     loop = replace(loop, notifier=BrokenNotifier)
     stop = asyncio.Event()
     with capture_logs() as logs:
-        running = asyncio.create_task(loop.reconciler.run(stop))
+        running = asyncio.create_task(loop.parts.runner.run(stop))
         await until(lambda: running.done() or "reconcile.failed" in [line["event"] for line in logs])
     stop.set()
     async with asyncio.timeout(WITHIN_S):
@@ -110,19 +110,19 @@ async def test_turn_that_exceeds_all_deadlines_is_no_sign_of_life(loop: Loop) ->
     """The watchdog of the service manager ends such a daemon."""
     loop.renderer.gate.clear()
     stop = asyncio.Event()
-    running = asyncio.create_task(loop.reconciler.run(stop))
+    running = asyncio.create_task(loop.parts.runner.run(stop))
     await until(lambda: loop.renderer.texts > 0)
     proxy = SETTINGS.proxy
     max_s = 2 * proxy.validate_timeout_s + proxy.reload_timeout_s + 20 * proxy.socket_timeout_s
     began = loop.now
     turns = []
     for loop.now in (began + max_s - 0.1, began + max_s):
-        turns.append(loop.reconciler.is_alive)
+        turns.append(loop.parts.runner.is_alive)
     loop.renderer.gate.set()
     stop.set()
     async with asyncio.timeout(WITHIN_S):
         await running
-    assert [*turns, loop.reconciler.is_alive] == [True, False, True]
+    assert [*turns, loop.parts.runner.is_alive] == [True, False, True]
 
 
 async def test_files_are_read_again_when_the_operator_asks(loop: Loop, manager: socket.socket) -> None:
@@ -130,7 +130,7 @@ async def test_files_are_read_again_when_the_operator_asks(loop: Loop, manager: 
     await loop.turns(3)
     assert received(manager) == ["READY=1"]
     loop.template_file.write_text(TEMPLATE + "# edited\n", encoding="utf-8")
-    loop.reconciler.reread()
+    loop.parts.commands.reread()
     await loop.turns(2)
     assert received(manager) == ["RELOADING=1"]
     assert await loop.edits.read()
@@ -178,12 +178,12 @@ async def test_first_file_waits_for_servers_while_the_agent_may_find_some(
         loop.haproxy.config.unlink()
         loop.members(BALANCER, *others, agent=b"lb")
         if not others:
-            loop.reconciler.agent_listener.agent_joins()
+            loop.parts.agent_listener.agent_joins()
         with capture_logs() as logs:
             await loop.turns(2, step_s=BEGIN_WITHIN_S / 4)
         assert [line["event"] for line in logs].count("config_file.postponed") == 1
         assert not loop.haproxy.config.exists()
-        assert loop.reconciler.seconds_to_next_pass() <= BEGIN_WITHIN_S / 2
+        assert loop.parts.runner.seconds_to_next_pass() <= BEGIN_WITHIN_S / 2
         await loop.turns(1, step_s=BEGIN_WITHIN_S / 2)
         assert loop.haproxy.config.exists()
 
@@ -197,7 +197,7 @@ async def test_first_file_does_not_wait_for_servers_that_are_not_expected(tmp_pa
         loop.members(*members, agent=b"lb")
         await loop.turns(1, step_s=BEGIN_WITHIN_S / 4)
         assert not loop.haproxy.config.exists()
-        loop.reconciler.agent_listener.snapshot_read(Snapshot(members, 0, b"lb", expects_no_server=True))
+        loop.parts.agent_listener.snapshot_read(Snapshot(members, 0, b"lb", expects_no_server=True))
         await loop.turns(1)
         assert loop.haproxy.config.exists()
 
@@ -210,7 +210,7 @@ async def test_first_file_is_written_with_the_first_server(tmp_path: Path) -> No
         async with loop_beside_haproxy(folder, settings) as loop:
             await loop.haproxy.stop()
             loop.haproxy.config.unlink()
-            loop.reconciler.agent_listener.agent_joins()
+            loop.parts.agent_listener.agent_joins()
             loop.members(BALANCER, agent=b"lb")
             await loop.turns(1)
             assert not loop.haproxy.config.exists()
@@ -227,7 +227,7 @@ async def test_first_file_does_not_wait_for_an_agent_that_joins_no_cluster(tmp_p
         loop.members(BALANCER, agent=b"lb")
         await loop.turns(1)
         assert not loop.haproxy.config.exists()  # the agent's log line about a join may still arrive
-        assert loop.reconciler.seconds_to_next_pass() <= LOG_WITHIN_S
+        assert loop.parts.runner.seconds_to_next_pass() <= LOG_WITHIN_S
         await loop.turns(1, step_s=LOG_WITHIN_S)
         assert loop.haproxy.config.exists()
 
@@ -241,10 +241,10 @@ async def test_haproxy_that_starts_from_the_file_changes_no_line_of_the_decision
         await loop.turns(1)
         await loop.haproxy.start()
         await loop.turns(2)
-        decider = loop.reconciler.decider
-        assert decider.has_inherited
-        assert decider.decision is not None
-        assert decider.served is decider.decision.lines
+        decisions = loop.parts.decisions
+        assert decisions.has_inherited
+        assert decisions.decision is not None
+        assert decisions.served is decisions.decision.lines
 
 
 async def test_override_of_the_isolation_guard_removes_failed_members(loop: Loop) -> None:
@@ -256,7 +256,7 @@ async def test_override_of_the_isolation_guard_removes_failed_members(loop: Loop
     await loop.turns(2)
     assert loop.report().decision is not None
     assert loop.report().decision.guard != ""  # type: ignore[union-attr]
-    loop.reconciler.override_guard()
+    loop.parts.commands.override_guard()
     with capture_logs() as logs:
         await loop.turns(1)
     assert "guard.overridden" in [line["event"] for line in logs]
@@ -264,11 +264,11 @@ async def test_override_of_the_isolation_guard_removes_failed_members(loop: Loop
 
 async def test_agent_that_starts_with_the_daemon_is_no_warning(loop: Loop) -> None:
     """The agent of the fixture has answered before, so the test resets that."""
-    loop.reconciler.agent.reachability.has_answered = False
+    loop.parts.agent.reachability.has_answered = False
     with capture_logs() as logs:
-        loop.reconciler.agent_listener.agent_lost(SerfUnreachable("no answer"))
+        loop.parts.agent_listener.agent_lost(SerfUnreachable("no answer"))
         loop.now += STARTS_WITHIN_S
-        loop.reconciler.agent_listener.agent_lost(SerfUnreachable("refused"))
+        loop.parts.agent_listener.agent_lost(SerfUnreachable("refused"))
     assert [(line["event"], line["log_level"]) for line in logs] == [
         ("agent.waiting", "info"),
         ("agent.lost", "warning"),
@@ -290,8 +290,8 @@ async def test_haproxy_that_does_not_start_is_a_warning_after_a_while(tmp_path: 
 async def test_lost_agent_is_logged_once_for_each_reason(loop: Loop) -> None:
     with capture_logs() as logs:
         for error in ("no answer", "no answer", "refused"):
-            loop.reconciler.agent_listener.agent_lost(SerfUnreachable(error))
-        loop.reconciler.agent_listener.agent_reached()
+            loop.parts.agent_listener.agent_lost(SerfUnreachable(error))
+        loop.parts.agent_listener.agent_reached()
     assert [line["event"] for line in logs] == ["agent.lost", "agent.lost", "agent.reached"]
 
 
@@ -300,7 +300,7 @@ async def test_member_at_an_address_of_this_machine_does_not_take_the_balancers_
     port = next(port for _, port in loop.blueprint.binds)
     await loop.turns(3)
     loop.members(record("web-1"), record("web-2", "10.0.0.2", port=str(port)))
-    loop.reconciler.agent_listener.addresses_read(frozenset({ip_address("10.0.0.2")}))
+    loop.parts.agent_listener.addresses_read(frozenset({ip_address("10.0.0.2")}))
     await loop.turns(3)
     decision = loop.report().decision
     assert decision is not None
@@ -309,10 +309,10 @@ async def test_member_at_an_address_of_this_machine_does_not_take_the_balancers_
 
 async def test_link_local_address_of_a_new_container_causes_no_decision(loop: Loop) -> None:
     loop.members(record("web-1"))
-    loop.reconciler.agent_listener.addresses_read(frozenset({ip_address("10.0.0.2")}))
+    loop.parts.agent_listener.addresses_read(frozenset({ip_address("10.0.0.2")}))
     await loop.turns(5)
     before = loop.report().decision
-    loop.reconciler.agent_listener.addresses_read(frozenset(map(ip_address, ("10.0.0.2", "fe80::1"))))
+    loop.parts.agent_listener.addresses_read(frozenset(map(ip_address, ("10.0.0.2", "fe80::1"))))
     await loop.turns(1)
     assert before is not None
     assert loop.report().decision is before
@@ -321,13 +321,13 @@ async def test_link_local_address_of_a_new_container_causes_no_decision(loop: Lo
 async def test_next_turn_is_due_at_the_earliest_deadline(loop: Loop) -> None:
     """There are deadlines for the next look at HAProxy, stale members, a shelved candidate, a reload and the file."""
     await loop.turns(3)
-    assert loop.reconciler.seconds_to_next_pass() <= SETTINGS.proxy.observe_interval_s
-    loop.reconciler.polls.due_at = loop.now + 1000.0
-    assert loop.reconciler.seconds_to_next_pass() == pytest.approx(1000.0)
-    loop.reconciler.agent_listener.agent_lost(SerfUnreachable("no answer"))
-    assert loop.reconciler.seconds_to_next_pass() == pytest.approx(SETTINGS.policy.stale_after_s)
+    assert loop.parts.runner.seconds_to_next_pass() <= SETTINGS.proxy.observe_interval_s
+    loop.parts.polls.due_at = loop.now + 1000.0
+    assert loop.parts.runner.seconds_to_next_pass() == pytest.approx(1000.0)
+    loop.parts.agent_listener.agent_lost(SerfUnreachable("no answer"))
+    assert loop.parts.runner.seconds_to_next_pass() == pytest.approx(SETTINGS.policy.stale_after_s)
     loop.rollout.propose(blueprint(SETTINGS, "# edited\n"))
     loop.rollout.shelve(loop.rollout.newest, loop.now + 3.0, "reload failed")
-    assert loop.reconciler.seconds_to_next_pass() == pytest.approx(3.0)
-    loop.reconciler.config_updater.request_reload(loop.reconciler.decider.outcome.desired)  # type: ignore[union-attr]
-    assert loop.reconciler.seconds_to_next_pass() == pytest.approx(1.0)
+    assert loop.parts.runner.seconds_to_next_pass() == pytest.approx(3.0)
+    loop.parts.debounced.request(loop.parts.decisions.outcome.desired)  # type: ignore[union-attr]
+    assert loop.parts.runner.seconds_to_next_pass() == pytest.approx(1.0)

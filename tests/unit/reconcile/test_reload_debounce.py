@@ -21,11 +21,11 @@ async def test_rendering_counts_unless_another_change_arrives(tmp_path, render_s
     async with loop_beside_haproxy(tmp_path) as loop:
         loop.members(record("web-1", "10.0.0.1"))
         await loop.turns(3)
-        updater = loop.reconciler.config_updater
-        reloads_before, texts_before = updater.reloads, loop.renderer.texts
+        history = loop.parts.reloads
+        reloads_before, texts_before = history.succeeded, loop.renderer.texts
         loop.rollout.propose(blueprint(SETTINGS, "frontend traffic\n    mode http\n"))
         loop.renderer.gate.clear()
-        reconcile = asyncio.create_task(loop.reconciler.reconcile())
+        reconcile = asyncio.create_task(loop.parts.reconciler.reconcile())
         await until(lambda: loop.renderer.texts > texts_before)
         loop.now += render_s
         if meanwhile == "join":
@@ -34,7 +34,7 @@ async def test_rendering_counts_unless_another_change_arrives(tmp_path, render_s
             loop.edits.note(loop.template_file, FileChange.REPLACED)
         loop.renderer.gate.set()
         await reconcile
-        assert updater.reloads - reloads_before == reloads
+        assert history.succeeded - reloads_before == reloads
 
 
 @pytest.mark.parametrize(

@@ -33,8 +33,8 @@ from rosterd.model import (
     Wait,
 )
 from rosterd.model.fingerprint import of_desired, of_running
-from rosterd.reconcile.health import Health
-from rosterd.reconcile.planning.planner import Planned
+from rosterd.model.plan import Planned
+from rosterd.reconcile.state.health import Health
 from testbed.members import EVERY_NAME, hostile_text, record, table_of
 from testbed.reports import DESIRED, EARLY, RUNNING, SEEN, TRAFFIC, at_work
 from tests.support.answers import facts_answer, members_answer, status_answer

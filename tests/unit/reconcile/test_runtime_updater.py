@@ -13,7 +13,7 @@ from structlog.testing import capture_logs
 from rosterd.model import Action, AddServer, AdminState, CutSessions, RemoveServer, Server, SetWeight
 from rosterd.proxy.runtime_api.worker import OBSERVE
 from rosterd.proxy.socket import HAProxySocket, observe
-from rosterd.reconcile.runtime_updater import RuntimeUpdater
+from rosterd.reconcile.apply.runtime_updater import RuntimeUpdater
 from rosterd.telemetry.metrics import Metrics
 from tests.support.haproxy_fake import HAProxyFake
 

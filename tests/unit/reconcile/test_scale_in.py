@@ -6,7 +6,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from rosterd.policy.guard_memory import GuardMemory
-from rosterd.reconcile.guard_file import FILE, GuardFile
+from rosterd.reconcile.decide.guard_file import FILE, GuardFile
 from rosterd.system.state_writer import StateWriters
 from tests.simulation.laws import serving
 from tests.simulation.manner import TEMPLATE, Manner
@@ -49,7 +49,7 @@ def guard(fleet: World) -> str:
 
 
 def forget(fleet: World, name: str) -> bool:
-    return fleet.balancers[0].loop.reconciler.forget_machine(name)
+    return fleet.balancers[0].loop.parts.commands.forget_machine(name)
 
 
 def shorten_holds(fleet: World, max_hold_s: float, addition: str = "") -> None:
@@ -170,7 +170,7 @@ async def test_machine_with_a_range_counts_once_and_is_forgotten_whole(fleet):
     assert forget(fleet, "web-3")
     await fleet.pass_time(2 * HOLD)
     assert (servers(fleet), guard(fleet)) == (SURVIVORS, "")
-    assert not balancer.loop.reconciler.decider.overrides
+    assert not balancer.loop.parts.manual.current
 
 
 async def test_servers_that_are_disabled_for_long_stay_and_serve_again(fleet):

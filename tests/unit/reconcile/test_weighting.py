@@ -14,11 +14,13 @@ from rosterd.model.running import CheckFailure
 from rosterd.policy import PolicyInput
 from rosterd.proxy.own_check import passes
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile.planning.diff import state_in_haproxy
-from rosterd.reconcile.planning.outcome import Outcome
-from rosterd.reconcile.state import AgentState, HAProxyState, Membership
-from rosterd.reconcile.watches.counter_feed import CounterFeed
-from rosterd.reconcile.weighting import Weighting
+from rosterd.reconcile.decide.weighting import Weighting
+from rosterd.reconcile.observe.watches.counter_feed import CounterFeed
+from rosterd.reconcile.plan.diff import state_in_haproxy
+from rosterd.reconcile.state.agent import AgentState
+from rosterd.reconcile.state.haproxy import HAProxyState
+from rosterd.reconcile.state.membership import Membership
+from rosterd.reconcile.state.outcome import Outcome
 from rosterd.settings import CheckSettings, ServiceSettings, Settings
 from rosterd.weights.ejection import Ejection, Outliers
 from testbed.members import table_of
@@ -53,11 +55,11 @@ def service_with_failures(service: ServiceSettings, servers: int, failing: int) 
         clock=float,
     )
     running = Running("3.0", 1, outcome.desired.structure, {"nodes": found}, {})
-    haproxy.see(running, 0.0)
+    haproxy.update(running, 0.0)
     weighting.advance(outcome, 10.0)
     assert weighting.watch_until == 0.0
     failed = {name: replace(found[name], up=False, check_failure=ERROR) for name in list(found)[:failing]}
-    haproxy.see(replace(running, backends={"nodes": {**found, **failed}}), 1.0)
+    haproxy.update(replace(running, backends={"nodes": {**found, **failed}}), 1.0)
     weighting.advance(outcome, 11.0)
     return weighting, outcome
 

@@ -6,7 +6,7 @@ import pytest
 
 from rosterd.members.hosts import DELETED, HostList, with_containers
 from rosterd.policy.candidates import Ports
-from rosterd.reconcile.claims_file import ClaimsFile
+from rosterd.reconcile.decide.claims_file import ClaimsFile
 from rosterd.services.claims import StoredClaim, settle
 from rosterd.services.declarers import Declarers
 from rosterd.services.handovers import handed_over, possible_handovers, with_history

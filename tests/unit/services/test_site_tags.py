@@ -6,8 +6,8 @@ from ipaddress import ip_network
 import pytest
 
 from rosterd.members.table import inherit
-from rosterd.reconcile.catalog import declared_once, permits_of
-from rosterd.reconcile.claims_file import ClaimsFile
+from rosterd.reconcile.decide.catalog import declared_once, permits_of
+from rosterd.reconcile.decide.claims_file import ClaimsFile
 from rosterd.services.claims import settle
 from rosterd.services.declarers import Declarers
 from rosterd.services.keys import Duty, tag_keys, template_keys, word_of

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rosterd.reconcile.watches.counter_feed import CounterFeed
+from rosterd.reconcile.observe.watches.counter_feed import CounterFeed
 from rosterd.releases.deploy_query import payload_of
 from rosterd.releases.standing import HOLD_S
 from rosterd.releases.switch import Phase, Switch, identity_of

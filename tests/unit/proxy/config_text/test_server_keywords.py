@@ -11,7 +11,7 @@ from rosterd.proxy.config_text.parser import read_contents
 from rosterd.proxy.config_text.proxies import proxies_in
 from rosterd.proxy.config_text.steering_lines import can_split
 from rosterd.proxy.runtime_api.actions import lines_of
-from rosterd.reconcile.planning import probes
+from rosterd.reconcile.plan import probes
 from rosterd_node.shared.server_keywords import is_disabled, keyword_pairs, value_of
 from rosterd_node.shared.stored_servers import with_servers_disabled
 

@@ -24,7 +24,7 @@ from rosterd.model import (
     SetState,
     SetWeight,
 )
-from rosterd.reconcile.journal import in_words
+from rosterd.reconcile.journal.journal import in_words
 
 WEB = Server("web", 1, ip_address("10.0.0.1"), 3000, 100, AdminState.READY)
 

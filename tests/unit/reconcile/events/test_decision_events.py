@@ -13,8 +13,8 @@ from structlog.testing import capture_logs
 from rosterd.model import AdminState, Backend, Change, Transition
 from rosterd.policy import NO_DECISION, Decision, Exclusion, Held
 from rosterd.policy.exclusions import OUTSIDE_NETWORKS
-from rosterd.reconcile.decision_events import log_check_intervals, log_decision, log_manual_states
-from rosterd.reconcile.journal import Journal, log_member_changes
+from rosterd.reconcile.journal.decision_events import log_check_intervals, log_decision, log_manual_states
+from rosterd.reconcile.journal.journal import Journal, log_member_changes
 from rosterd.settings import ServiceSettings, Settings
 from rosterd.telemetry.metrics import Metrics
 from rosterd.telemetry.trace import traces

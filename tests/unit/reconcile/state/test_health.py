@@ -12,8 +12,8 @@ from structlog.testing import capture_logs
 
 from rosterd.model import AdminState, Backend, Running, RunningServer, Server
 from rosterd.model.running import CheckFailure
-from rosterd.reconcile.health import Health, HealthHistory, ServiceHealthChange, without_unwanted
-from rosterd.reconcile.journal import log_health
+from rosterd.reconcile.journal.journal import log_health
+from rosterd.reconcile.state.health import Health, HealthHistory, ServiceHealthChange, without_unwanted
 from rosterd.telemetry.events import MAX_SINGLE_SERVERS
 
 UP = RunningServer("", 1, ip_address("10.0.0.1"), 3000, 100, AdminState.READY, up=True, checked=True)

@@ -12,11 +12,12 @@ from hypothesis import strategies as st
 
 from rosterd.model import AdminState, Backend, Desired, Running, RunningServer, Server
 from rosterd.policy import PolicyInput, decide, inherited_lines
-from rosterd.reconcile.planning.diff import state_in_haproxy
-from rosterd.reconcile.planning.transitions import Transitions
-from rosterd.reconcile.state import HAProxyState, Membership
+from rosterd.reconcile.plan.diff import state_in_haproxy
+from rosterd.reconcile.plan.transitions import Transitions
+from rosterd.reconcile.state.membership import Membership
 from rosterd.settings import PolicySettings, ServiceSettings
 from testbed.members import record, table_of
+from tests.support.observed import Observed
 
 READY, DRAIN, MAINT = AdminState.READY, AdminState.DRAIN, AdminState.MAINT
 WEB = ("nodes", "web-1")
@@ -35,11 +36,11 @@ def worker(pid: int, shown: Shown) -> Running:
     return Running("2.6.12", pid, "digest", {"nodes": servers} if servers else {}, {})
 
 
-def seen(*workers: Running) -> HAProxyState:
+def seen(*workers: Running) -> Observed:
     """Return what is known after the daemon has looked at these workers."""
-    observed = HAProxyState(0)
+    observed = Observed(0)
     for running in workers:
-        observed.see(running, 0.0)
+        observed.update(running, 0.0)
     return observed
 
 
@@ -76,7 +77,7 @@ class TestEffect:
         """The state that its tags set applies again."""
         observed = seen(worker(1, {"web-1": (100, DRAIN)}))
         assert decided(observed.manual.all).state is DRAIN
-        observed.see(worker(1, {"web-1": (100, READY)}), 0.0)
+        observed.update(worker(1, {"web-1": (100, READY)}), 0.0)
         assert decided(observed.manual.all).state is READY
 
     @pytest.mark.parametrize("state", [DRAIN, MAINT])
@@ -119,7 +120,7 @@ def test_manual_state_is_kept_over_new_workers_until_it_is_cleared_or_the_server
     before, pid = observed.manual.all, 1
     for next_pid, shown in looks:
         had = observed.manual.shown if next_pid == pid else {}
-        observed.see(worker(next_pid, shown), 0.0)
+        observed.update(worker(next_pid, shown), 0.0)
         kept = {key for key in before if key not in had}
         assert kept <= observed.manual.all.keys()
         for key in kept - observed.manual.shown.keys():

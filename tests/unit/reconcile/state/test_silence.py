@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rosterd.proxy.runtime_api.master import Processes, Worker
-from rosterd.reconcile.state import GONE_AFTER_S, IDLE_AFTER_S, UNRESPONSIVE_AFTER_S, Silence
+from rosterd.reconcile.observe.silence import GONE_AFTER_S, IDLE_AFTER_S, UNRESPONSIVE_AFTER_S, Silence
 
 NOW = 1000.0
 RUNS = Processes(1, 0, 0, (Worker(2, 0),), ())

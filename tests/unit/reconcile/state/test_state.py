@@ -16,9 +16,13 @@ from rosterd.model import (
     Status,
     Transition,
 )
-from rosterd.reconcile.state import MAX_ANSWERED, AgentState, HAProxyState, ManualStates, Membership, Reachability
+from rosterd.reconcile.state.agent import AgentState
+from rosterd.reconcile.state.haproxy import MAX_ANSWERED
+from rosterd.reconcile.state.membership import Membership
+from rosterd.reconcile.state.reachability import Reachability
 from rosterd.settings import PolicySettings, ServiceSettings
 from testbed.members import EVERY_NAME, record
+from tests.support.observed import Observed
 from tests.support.server_lines import running_with, server_line
 
 LIMITS = PolicySettings()
@@ -185,7 +189,7 @@ class TestMembership:
         members = Membership()
         records = (record("web-1", "10.0.0.1"), record("web-2", "10.0.0.2", port="x"))
         members.advance(Snapshot(records, 0), 1, LIMITS, served=EVERY_NAME, services=())
-        found = [members.address_of(name) for name in (b"web-1", b"web-2", b"web-3")]
+        found = [members.own_address(Snapshot(records, 0, agent=name)) for name in (b"web-1", b"web-2", b"web-3")]
         assert found == [IPv4Address("10.0.0.1"), None, None]
 
 
@@ -195,55 +199,55 @@ class TestHAProxyState:
     def test_server_whose_check_has_no_result_is_not_known_to_answer(self) -> None:
         """HAProxy shows it as up."""
         fresh = replace(RUNNING.backends["nodes"]["web-1"], name="web-3", checked=False)
-        haproxy = HAProxyState(0)
-        haproxy.see(replace(RUNNING, backends={"nodes": {**RUNNING.backends["nodes"], "web-3": fresh}}), 0.0)
+        haproxy = Observed(0)
+        haproxy.update(replace(RUNNING, backends={"nodes": {**RUNNING.backends["nodes"], "web-3": fresh}}), 0.0)
         assert haproxy.answering == {("nodes", "web-1"): True, ("nodes", "web-2"): False}
 
     def test_server_that_was_up_counts_as_up_while_haproxy_is_unreachable(self) -> None:
         """A server that was down may be up by now, so its health is unknown."""
-        haproxy = HAProxyState(0)
-        haproxy.see(RUNNING, 0.0)
+        haproxy = Observed(0)
+        haproxy.update(RUNNING, 0.0)
         haproxy.forget()
         assert haproxy.answering == {("nodes", "web-1"): True}
 
     def test_answer_of_the_master_gives_health_but_no_running_state(self) -> None:
         """No command reaches the worker then, but the health of its servers is known."""
-        haproxy = HAProxyState(0)
-        haproxy.see_by_master(RUNNING)
+        haproxy = Observed(0)
+        haproxy.update_from_master(RUNNING)
         assert (haproxy.running, haproxy.generation, haproxy.reachability.error) == (None, None, "not reached yet")
         assert haproxy.answering == {("nodes", "web-1"): True}
 
     def test_server_with_weight_has_answered_before_the_first_look(self) -> None:
         """It got its weight after its first check. At later looks the check result is known, and weight is no proof."""
-        haproxy = HAProxyState(0)
-        haproxy.see(RUNNING, 0.0)
+        haproxy = Observed(0)
+        haproxy.update(RUNNING, 0.0)
         assert set(haproxy.answered) == {("nodes", "web-1"), ("nodes", "web-2")}
         later = replace(RUNNING.backends["nodes"]["web-2"], name="web-3")
-        haproxy.see(replace(RUNNING, backends={"nodes": {"web-3": later}}), 1.0)
+        haproxy.update(replace(RUNNING, backends={"nodes": {"web-3": later}}), 1.0)
         assert ("nodes", "web-3") not in haproxy.answered
 
     def test_new_server_has_not_answered_before_the_first_look(self) -> None:
         """It has its weight before its first check."""
-        haproxy = HAProxyState(0)
+        haproxy = Observed(0)
         untried = replace(RUNNING.backends["nodes"]["web-1"], up=False, checked=False, stopping=True)
-        haproxy.see(replace(RUNNING, backends={"nodes": {"web-1": untried}}), 0.0)
+        haproxy.update(replace(RUNNING, backends={"nodes": {"web-1": untried}}), 0.0)
         assert (set(haproxy.answered), haproxy.answering) == (set(), {})
 
     def test_servers_noted_first_are_forgotten_above_the_maximum(self) -> None:
         """Those that answer now are kept."""
-        haproxy = HAProxyState(0)
+        haproxy = Observed(0)
         haproxy.answered = dict.fromkeys(("nodes", f"web-{number}") for number in range(MAX_ANSWERED))
-        haproxy.see(running_with(1, **dict.fromkeys(("web-0", "new"), (100, AdminState.READY))), 0.0)
+        haproxy.update(running_with(1, **dict.fromkeys(("web-0", "new"), (100, AdminState.READY))), 0.0)
         assert len(haproxy.answered) == MAX_ANSWERED
         assert ("nodes", "web-1") not in haproxy.answered
         assert {("nodes", "web-0"), ("nodes", "new")} <= set(haproxy.answered)
 
     def test_own_server_of_the_template_is_neither_a_manual_state_nor_a_change(self) -> None:
         """Its maintenance is part of the template."""
-        haproxy = HAProxyState(0)
+        haproxy = Observed(0)
         own = frozenset({("nodes", "sorry")})
-        haproxy.see(running_with(1, web=(100, AdminState.READY), sorry=(1, AdminState.MAINT)), 1.0, own)
-        haproxy.see(running_with(1, web=(100, AdminState.READY)), 2.0, own)
+        haproxy.update(running_with(1, web=(100, AdminState.READY), sorry=(1, AdminState.MAINT)), 1.0, own)
+        haproxy.update(running_with(1, web=(100, AdminState.READY)), 2.0, own)
         assert haproxy.manual.all == {}
         assert haproxy.generation is not None
         assert haproxy.generation.since == 1.0
@@ -254,8 +258,8 @@ class TestManualStates:
 
     def test_manual_state_is_distinguished_from_those_of_the_daemon(self) -> None:
         """A drain by the daemon is weight 0, and its maintenance has weight 0 too."""
-        observed = HAProxyState(0)
-        observed.see(
+        observed = Observed(0)
+        observed.update(
             running_with(
                 1,
                 ours=(0, AdminState.READY),
@@ -276,62 +280,67 @@ class TestManualStates:
         fresh = RunningServer(
             "web", 1, IPv4Address("10.0.0.1"), 80, 100, AdminState.MAINT, up=False, checked=False, check_off=True
         )
-        observed = HAProxyState(0)
-        observed.see(Running("2.6", 1, "digest", {"nodes": {"web": fresh}}, {}), 0.0)
+        observed = Observed(0)
+        observed.update(Running("2.6", 1, "digest", {"nodes": {"web": fresh}}, {}), 0.0)
         assert observed.manual.all == {}
 
     def test_maintenance_of_a_server_whose_check_was_disabled_is_manual(self) -> None:
         """Its check had a result before."""
         shown = replace(RUNNING.backends["nodes"]["web-1"], state=AdminState.MAINT, check_off=True)
-        observed = HAProxyState(0)
-        observed.see(replace(RUNNING, backends={"nodes": {"web-1": shown}}), 0.0)
+        observed = Observed(0)
+        observed.update(replace(RUNNING, backends={"nodes": {"web-1": shown}}), 0.0)
         assert observed.manual.all == {("nodes", "web-1"): AdminState.MAINT}
 
     def test_state_from_the_file_is_manual_on_the_first_worker_only(self) -> None:
         """An earlier daemon may have written a manual state into the file. Later workers have it from the text."""
-        disabled = {("nodes", "web"): AdminState.MAINT}
-        manual = ManualStates()
-        manual.see(1, disabled, frozenset(disabled))
-        assert manual.all == disabled
-        manual = ManualStates()
-        manual.see(1, {})
-        manual.see(2, disabled, frozenset(disabled))
-        assert manual.all == {}
+
+        def disabled_by_file(pid: int) -> Running:
+            running = running_with(pid, web=(100, AdminState.MAINT))
+            server = replace(running.backends["nodes"]["web"], disabled_in_file=True)
+            return replace(running, backends={"nodes": {"web": server}})
+
+        observed = Observed(0)
+        observed.update(disabled_by_file(1), 0.0)
+        assert observed.manual.all == {("nodes", "web"): AdminState.MAINT}
+        observed = Observed(0)
+        observed.update(running_with(1), 0.0)
+        observed.update(disabled_by_file(2), 0.0)
+        assert observed.manual.all == {}
 
     def test_manual_state_that_is_set_just_before_a_reload_is_kept_for_members(self) -> None:
         """Own servers of the template are left out."""
-        observed = HAProxyState(0)
+        observed = Observed(0)
         own = frozenset({("nodes", "sorry")})
-        observed.see(running_with(1, web=(100, AdminState.READY)), 0.0, own)
+        observed.update(running_with(1, web=(100, AdminState.READY)), 0.0, own)
         last = running_with(1, web=(100, AdminState.DRAIN), sorry=(100, AdminState.DRAIN))
-        observed.see_last(last.backends, own)
+        observed.update_from_old_worker(last.backends, own)
         assert observed.manual.all == {("nodes", "web"): AdminState.DRAIN}
 
     def test_manual_state_that_an_operator_clears_is_forgotten(self) -> None:
         """On the same worker, only what HAProxy shows counts."""
-        observed = HAProxyState(0)
-        observed.see(running_with(1, web=(100, AdminState.DRAIN)), 0.0)
-        observed.see(running_with(1, web=(100, AdminState.READY)), 0.0)
+        observed = Observed(0)
+        observed.update(running_with(1, web=(100, AdminState.DRAIN)), 0.0)
+        observed.update(running_with(1, web=(100, AdminState.READY)), 0.0)
         assert observed.manual.all == {}
 
     def test_manual_state_is_kept_until_a_new_worker_has_shown_it(self) -> None:
         """A new worker starts without the state. Only after it has shown the state can an operator clear it there."""
-        observed = HAProxyState(0)
+        observed = Observed(0)
         wanted = {("nodes", "web"): AdminState.DRAIN}
-        observed.see(running_with(1, web=(100, AdminState.DRAIN)), 0.0)
+        observed.update(running_with(1, web=(100, AdminState.DRAIN)), 0.0)
         for _ in range(3):
-            observed.see(running_with(2, web=(0, AdminState.READY)), 0.0)
+            observed.update(running_with(2, web=(0, AdminState.READY)), 0.0)
             assert (observed.manual.all, observed.manual.shown) == (wanted, {})
-        observed.see(running_with(2, web=(100, AdminState.DRAIN)), 0.0)
+        observed.update(running_with(2, web=(100, AdminState.DRAIN)), 0.0)
         assert observed.manual.all == wanted
-        observed.see(running_with(2, web=(100, AdminState.READY)), 0.0)
+        observed.update(running_with(2, web=(100, AdminState.READY)), 0.0)
         assert observed.manual.all == {}
 
     def test_manual_state_ends_when_the_server_is_no_longer_desired(self) -> None:
         """A worker that starts from a file without the server gets it, and its state, only as long as it is desired."""
-        observed = HAProxyState(0)
-        observed.see(running_with(1, web=(100, AdminState.DRAIN)), 0.0)
-        observed.see(running_with(2, other=(100, AdminState.READY)), 0.0)
+        observed = Observed(0)
+        observed.update(running_with(1, web=(100, AdminState.DRAIN)), 0.0)
+        observed.update(running_with(2, other=(100, AdminState.READY)), 0.0)
         observed.manual.restore_only(server_line("web").keys)
         assert observed.manual.all == {("nodes", "web"): AdminState.DRAIN}
         observed.manual.restore_only(server_line("other").keys)
@@ -339,8 +348,8 @@ class TestManualStates:
 
     def test_manual_state_ends_with_the_worker_where_only_reloads_are_used(self) -> None:
         """A configuration file cannot contain it."""
-        observed = HAProxyState(0)
-        observed.see(running_with(1, web=(100, AdminState.DRAIN)), 0.0)
-        observed.see(running_with(2, web=(0, AdminState.READY)), 0.0)
+        observed = Observed(0)
+        observed.update(running_with(1, web=(100, AdminState.DRAIN)), 0.0)
+        observed.update(running_with(2, web=(0, AdminState.READY)), 0.0)
         observed.manual.restore_only(())
         assert observed.manual.all == {}

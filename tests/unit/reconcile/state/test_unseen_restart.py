@@ -22,8 +22,8 @@ async def test_own_maintenance_of_a_standby_server_is_no_manual_state(tmp_path: 
         # The next daemon parks the server and reads its sessions with that, so a removal needs no further poll.
         await place.pass_time(0.01)
         assert balancer.haproxy.weights()["web-1"] == 0
-        notes, noted = balancer.loop.reconciler.haproxy.manual.notes, list[object]()
-        notes.on_change = lambda: noted.extend(notes.all)
+        manual, noted = balancer.loop.parts.manual, list[object]()
+        manual.on_change = lambda: noted.extend(manual.lasting.stored)
         balancer.haproxy.restart()
         await play(place, Incident(what, 1, 0, value, 100.0, (0,)))
         assert "web-1" not in balancer.haproxy.weights()

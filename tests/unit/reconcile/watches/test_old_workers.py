@@ -14,7 +14,7 @@ from structlog.testing import capture_logs
 from rosterd.errors import ProxyUnreachable
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile.old_workers import MAX_COMMANDS, OldWorkers
+from rosterd.reconcile.apply.old_workers import MAX_COMMANDS, OldWorkers
 from rosterd.telemetry.metrics import Metrics
 
 STOPS = {"nodes": 30.0, "shop": 60.0}

@@ -12,7 +12,7 @@ import pytest
 
 from rosterd.proxy.request_counts import read_counters
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile.watches.outlier_watch import OutlierWatch
+from rosterd.reconcile.observe.watches.outlier_watch import OutlierWatch
 from rosterd.settings import ServiceSettings
 from rosterd.system import event_loop
 

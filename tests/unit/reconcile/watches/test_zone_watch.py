@@ -7,8 +7,9 @@ from dataclasses import dataclass, field
 
 from rosterd.errors import SerfUnreachable
 from rosterd.model import Snapshot
-from rosterd.reconcile.state import AgentState, Membership
-from rosterd.reconcile.watches.zone_watch import SETTLES_WITHIN_S, ZoneWatch
+from rosterd.reconcile.observe.watches.zone_watch import SETTLES_WITHIN_S, ZoneWatch
+from rosterd.reconcile.state.agent import AgentState
+from rosterd.reconcile.state.membership import Membership
 from rosterd.settings import PolicySettings, ServiceSettings
 from testbed.members import EVERY_NAME, record
 

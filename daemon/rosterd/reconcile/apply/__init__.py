@@ -1,0 +1,1 @@
+"""The last stage of a pass: sends commands, writes the file and reloads. Start at `stage.py`."""

@@ -1,0 +1,286 @@
+"""Decides when HAProxy is reloaded for a changed file that its configuration reads, or for `rosterd reload`.
+
+Such a reload changes no line of the configuration, so it is no part of a plan. It comes after a pass that has nothing
+else to send, and while it waits, all other changes go on. Any other reload loads the files too.
+
+Files cause one reload a minute. If that may have found half of a file, one more follows within the minute: the repair.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Final
+
+from rosterd.config.edits import Edits
+from rosterd.config.rollout import EditRollout
+from rosterd.errors import ProxyError
+from rosterd.model import Reason, ReasonKind, Reload, Running
+from rosterd.model.changed_files import ChangedFile, RequestedReloads
+from rosterd.proxy.referenced_files.tracker import FileTracker
+from rosterd.proxy.referenced_files.watch import FileWatch
+from rosterd.proxy.runtime_api.worker import SHOW_INFO, max_age_s
+from rosterd.proxy.socket import HAProxySocket
+from rosterd.reconcile.apply.config_writer import ConfigWriter
+from rosterd.reconcile.apply.worker_limit import WorkerLimit
+from rosterd.reconcile.config_on_disk import ConfigOnDisk
+from rosterd.reconcile.debounce import Debounce, DebounceTimes
+from rosterd.reconcile.journal.reload_history import ReloadHistory
+
+PACE: Final = DebounceTimes(debounce_s=1.5, max_delay_s=5.0, min_interval_s=60.0)
+"""The first two let a file that is rewritten each second be known as such before its first reload."""
+
+RETRY_S: Final = 1.0
+"""How often a reload that waits for old workers counts them."""
+
+MIN_CHECK_GAP_S: Final = 2.0
+MAX_CHECK_GAP_S: Final = 30.0
+CHECK_GAP_FACTOR: Final = 10
+"""The pause after a check of changed files, as a multiple of its duration. A large list takes HAProxy seconds."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Request:
+    """A request of `rosterd reload`. `reloads` is the number of successful reloads before it."""
+
+    is_forced: bool
+    reloads: int
+
+
+class FileReloads:
+    def __init__(  # noqa: PLR0913  keyword-only dependencies
+        self,
+        *,
+        tracker: FileTracker,
+        disk: ConfigOnDisk,
+        writer: ConfigWriter,
+        worker_limit: WorkerLimit,
+        history: ReloadHistory,
+        edits: Edits,
+        rollout: EditRollout,
+        runtime: HAProxySocket,
+        clock: Callable[[], float],
+    ) -> None:
+        self._requests = RequestedReloads()
+        self._tracker = tracker
+        self._disk = disk
+        self._writer = writer
+        self._worker_limit = worker_limit
+        self._history = history
+        self._edits = edits
+        self._rollout = rollout
+        self._runtime = runtime
+        self._clock = clock
+        self._watch = FileWatch(tracker, clock)
+        self._debounce = Debounce(PACE)
+        self._repair = Debounce(PACE)
+        self._request: _Request | None = None
+        self._serving = 0
+        """The number of the last request that the reload in progress answers; 0 if it is an automatic one."""
+        self._began_at = 0.0
+        self._check_at = self._retry_at = -math.inf
+        self._without_config_at = -math.inf if disk.exists else time.time()
+        """A Unix time at which HAProxy had no file to start from. No worker is older than that."""
+        self._obstacle = ""
+        """What a reload that is due waits for."""
+
+    # --- what asks for a reload ------------------------------------------------------------------------------------
+
+    async def run(self, wake: Callable[[], object]) -> None:
+        """Watch the files; call `wake` when the loop has something to do."""
+
+        def on_change(name: str) -> None:
+            tracker = self._tracker
+            if name in tracker.loadable:
+                self._debounce.request(self._clock())
+                if name in tracker.grown:
+                    self._repair.request(self._clock())
+            is_awaited = name in tracker.awaited and tracker.versions[name].changed_at >= tracker.awaited_since
+            if is_awaited and self._rollout.error:
+                self._edits.read_anyway()  # the edit was rejected for this file
+            wake()
+
+        await self._watch.run(on_change)
+
+    def request(self, *, is_forced: bool) -> None:
+        """Ask for a reload that does not wait for the minute; unless `is_forced`, only if a file has changed."""
+        was_forced = self._request is not None and self._request.is_forced
+        self._request = _Request(is_forced or was_forced, self._history.succeeded)
+        self._requests = replace(self._requests, received=self._requests.received + 1)
+        self._edits.read_anyway()
+
+    # --- the part of a pass ----------------------------------------------------------------------------------------
+
+    @property
+    def due_at(self) -> float | None:
+        """When a pass is needed for a reload or a check that waits."""
+        times = (self._reload_at, self._retry_at, self._check_at if self._tracker.needs_check else None)
+        now = self._clock()
+        return min((at for at in times if at is not None and at > now), default=None)
+
+    @property
+    def _reload_at(self) -> float | None:
+        return min((at for at in (self._debounce.due_at, self._repair.due_at) if at is not None), default=None)
+
+    async def next_reload(self, running: Running | None, *, is_idle: bool) -> Reload | None:
+        """Return the reload to make now, if any; the caller then calls `finish`.
+
+        `is_idle` says that the pass has neither sent commands, nor waits for a reload or for the trial of an edit.
+        """
+        tracker, request = self._tracker, self._request
+        await self._observe(running)
+        self._schedule()
+        plan, self._obstacle = None, ""
+        if running is None:
+            self._obstacle = "HAProxy does not respond"
+            if request is not None:
+                self._answer(self._requests.received, "failed", self._obstacle)
+        elif not is_idle or self._edits.are_under_way:
+            self._obstacle = "another change is being applied"
+        elif request is not None:
+            plan = await self._requested_reload(request, running)
+        elif tracker.is_watching and self._reload_at is not None and self._reload_at <= self._clock():
+            plan = await self._automatic_reload()
+        if plan is not None:
+            self._began_at = self._clock()
+        elif tracker.needs_check and (running is None or self._is_check_due()):
+            self._writer.check_files_soon(self._pause_checks)
+        return plan
+
+    def finish(self) -> None:
+        """Record the result of the reload that `next_reload` has returned."""
+        tracker = self._tracker
+        last = self._history.last_since(self._began_at)
+        if last is None:  # it was postponed
+            self._retry_at = self._clock() + RETRY_S
+        elif self._serving:
+            error = self._rejections() or last.error
+            self._answer(self._serving, "failed" if error else "reloaded", error)
+        elif last.error and not tracker.loadable:  # no worker has started, so the corrected file need not wait
+            self._pause_checks(self._clock() - self._began_at)
+        else:
+            now, was_repair = self._clock(), not self._debounce.is_due(self._began_at)
+            self._debounce.fired(now)
+            if was_repair:
+                self._repair.fired(now)
+            else:
+                self._repair.cancel()
+
+    def _is_check_due(self) -> bool:
+        """A reload that is about to begin checks the files itself, and would have to wait for another check."""
+        now, reload_at = self._clock(), self._reload_at
+        is_reload_near = reload_at is not None and now < reload_at <= now + PACE.debounce_s
+        return now >= self._check_at and not is_reload_near
+
+    def _schedule(self) -> None:
+        """Keep the times of the next reload and of the repair in step with the files."""
+        tracker, loadable, now = self._tracker, self._tracker.loadable, self._clock()
+        if not loadable:
+            self._debounce.cancel()
+        elif self._debounce.due_at is None:
+            self._debounce.request(now)
+        if tracker.torn.intersection(loadable):
+            self._repair.request(now - PACE.debounce_s)  # a file that is rewritten may never be quiet
+        elif not tracker.grown.intersection(loadable):
+            self._repair.cancel()
+        elif self._repair.due_at is None:
+            self._repair.request(now)
+
+    async def _observe(self, running: Running | None) -> None:
+        tracker, rollout = self._tracker, self._rollout
+        tracker.set_watching(is_on=rollout.last_good_or_candidate.settings.reload.watch_files)
+        if not rollout.error:
+            tracker.awaited = {}
+        if tracker.is_watching or self._request is not None:
+            await self._track_referenced_files()
+        self._watch.update()
+        if running is None:
+            tracker.note_no_worker()
+        elif tracker.is_watching:
+            await self._learn_worker(running)
+
+    async def _track_referenced_files(self) -> None:
+        if self._disk.read() is not None and self._disk.as_written is not None:
+            await self._tracker.track(self._disk.as_written)
+
+    async def _learn_worker(self, running: Running) -> bool:
+        """Return whether it is known what the worker has."""
+        if self._tracker.versions and not self._tracker.knows_worker(running.pid):
+            asked_at = time.time()
+            try:
+                age_s = max_age_s(await self._runtime.ask(SHOW_INFO))
+            except ProxyError:  # the next poll reports it
+                return False
+            await self._tracker.learn_worker(running.pid, max(asked_at - age_s, self._without_config_at))
+        return True
+
+    async def _automatic_reload(self) -> Reload | None:
+        if self._clock() < self._check_at and self._tracker.rejections:
+            return None
+        self._obstacle = await self._worker_limit.obstacle(ReasonKind.FILE)
+        if self._obstacle:
+            self._retry_at = self._clock() + RETRY_S
+            return None
+        self._serving = 0
+        return Reload(self._reasons())
+
+    async def _requested_reload(self, request: _Request, running: Running) -> Reload | None:
+        tracker, number = self._tracker, self._requests.received
+        self._retry_at = self._clock() + RETRY_S
+        if unfinished := self._watch.unfinished:
+            self._obstacle = f"{unfinished[0]} is still being written"
+            return None
+        await tracker.read_all()
+        if not await self._learn_worker(running):
+            return None
+        has_reloaded = self._history.succeeded > request.reloads
+        if not tracker.changed and (has_reloaded or not request.is_forced):
+            error = self._rejections()
+            outcome = "reloaded" if has_reloaded else "unchanged"
+            self._answer(number, "failed" if error else outcome, error)
+            return None
+        self._obstacle = await self._worker_limit.obstacle(ReasonKind.REQUESTED)
+        if self._obstacle:
+            return None
+        tracker.retry_rejected()
+        self._serving = number
+        return Reload((Reason(ReasonKind.REQUESTED, "requested by an operator"), *self._reasons()))
+
+    def _reasons(self) -> tuple[Reason, ...]:
+        return tuple(Reason(ReasonKind.FILE, f"{name} has changed") for name in self._tracker.loadable)
+
+    def _rejections(self) -> str:
+        return "\n".join(f"{name} is rejected: {error}" for name, error in self._tracker.errors.items())
+
+    def _answer(self, number: int, outcome: str, error: str) -> None:
+        self._requests = replace(self._requests, answered=number, outcome=outcome, error=error)
+        if number == self._requests.received:
+            self._request = None
+
+    def _pause_checks(self, took_s: float) -> None:
+        self._check_at = self._clock() + min(max(MIN_CHECK_GAP_S, CHECK_GAP_FACTOR * took_s), MAX_CHECK_GAP_S)
+
+    # --- for the status --------------------------------------------------------------------------------------------
+
+    def requested_reloads(self) -> RequestedReloads:
+        return replace(self._requests, obstacle=self._obstacle if self._request is not None else "")
+
+    def changed_files(self) -> tuple[ChangedFile, ...]:
+        """Return the watched files whose content HAProxy lacks."""
+        tracker, unfinished = self._tracker, self._watch.unfinished
+        if not tracker.is_watching:
+            return ()
+        changed, errors, due_at = tracker.changed, tracker.errors, self._reload_at
+        found = []
+        for name in tracker.references:
+            if name in errors:
+                found.append(ChangedFile(name, errors[name], is_rejected=True))
+            elif name in unfinished:
+                found.append(ChangedFile(name, "its writer has not finished"))
+            elif name in changed and due_at is not None and due_at > self._clock() + PACE.debounce_s:
+                found.append(ChangedFile(name, "files cause at most one reload a minute", due_at=due_at))
+            elif name in changed:
+                found.append(ChangedFile(name, self._obstacle or "it has just changed"))
+        return tuple(found)

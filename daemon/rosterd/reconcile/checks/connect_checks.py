@@ -1,0 +1,119 @@
+"""Connects to the held servers whose lines have no health check.
+
+HAProxy takes such a server for up, whatever happens. Nothing else tells a dead machine from one that gossip has lost.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator, Mapping
+from functools import lru_cache
+from typing import Final
+
+import structlog
+
+from rosterd.model import AdminState, Options, ParsedConfig, Server, ServerKey
+from rosterd.policy.hold import DRAINED, LEFT, QUARANTINED
+from rosterd.proxy.own_check import CONNECT_WITHIN_S, OwnCheck
+from rosterd.reconcile.state.outcome import Outcome
+from rosterd.settings import ServiceSettings
+from rosterd_node.shared.server_keywords import is_any_on
+
+log = structlog.get_logger(__name__)
+
+INTERVAL_S: Final = 1.0
+
+FALL: Final = 2
+"""After this many failures in a row, a server is unreachable."""
+
+MAX_AT_ONCE: Final = 100
+"""Each check takes a file descriptor."""
+
+_CHECKED_BY_HAPROXY: Final = frozenset({"check", "track"})
+"""An agent check is not among them: it does not notice a dead machine."""
+
+_OTHER_PATH: Final = frozenset({"source", "namespace", "socks4"})
+"""With these, HAProxy may reach a server that the daemon cannot."""
+
+
+class ConnectChecks:
+    """Owns the running checks and their results. `wake` is called when `unreachable` changes."""
+
+    def __init__(self, check: OwnCheck, wake: Callable[[], object]) -> None:
+        self.unreachable = frozenset[ServerKey]()
+        self._check = check
+        self._wake = wake
+        self._tasks: dict[ServerKey, asyncio.Task[None]] = {}
+        self._slots = asyncio.Semaphore(MAX_AT_ONCE)
+        self._outcome: Outcome | None = None
+
+    def update_from(self, outcome: Outcome) -> None:
+        """Check exactly the servers that this outcome holds without a check."""
+        if outcome is self._outcome:
+            return
+        self._outcome = outcome
+        servers = dict(_held_without_check(outcome))
+        self._cancel_all_but(servers)
+        new = servers.keys() - self._tasks.keys()
+        services = {each.name: each for each in outcome.revision.services} if new else {}
+        for key in new:
+            self._tasks[key] = asyncio.create_task(self._run(key, servers[key], _only_connecting(services[key[0]])))
+
+    def close(self) -> None:
+        self._cancel_all_but({})
+
+    def _cancel_all_but(self, servers: Mapping[ServerKey, Server]) -> None:
+        for key in self._tasks.keys() - servers.keys():
+            self._tasks.pop(key).cancel()
+        self.unreachable = self.unreachable.intersection(servers)
+
+    async def _run(self, key: ServerKey, server: Server, service: ServiceSettings) -> None:
+        failures = 0
+        while True:
+            async with self._slots:
+                has_passed = await self._check(server, service)
+            failures = 0 if has_passed else failures + 1
+            if failures == FALL:
+                self.unreachable |= {key}
+                log.warning(
+                    "server.unreachable",
+                    service=service.name,
+                    server=server.name,
+                    effect="its hold ends, unless this balancer may be cut off or no other server is left",
+                )
+                self._wake()
+            elif has_passed and key in self.unreachable:
+                self.unreachable -= {key}
+                self._wake()
+            await asyncio.sleep(INTERVAL_S)
+
+
+def _held_without_check(outcome: Outcome) -> Iterator[tuple[ServerKey, Server]]:
+    """Yield the servers of absent members that may get requests, and whose health HAProxy does not know."""
+    contents = outcome.desired.contents
+    if contents is None or not outcome.revision.settings.policy.stable_addresses:
+        return
+    for hold in outcome.decision.held:
+        key = hold.service, hold.name
+        if hold.why not in (QUARANTINED, DRAINED, LEFT) and _has_no_check(key, contents):
+            server = outcome.decision.lines[hold.service][hold.name]
+            if server.state is not AdminState.MAINT:
+                yield key, server
+
+
+def _has_no_check(key: ServerKey, contents: ParsedConfig) -> bool:
+    options = contents.options.get(key)
+    if options is None or not _are_for_own_check(options):
+        return False
+    return contents.proxies[key[0]].uncertain.isdisjoint(("server", "default-server"))
+
+
+@lru_cache(maxsize=256)  # thousands of held servers have the same options
+def _are_for_own_check(options: Options) -> bool:
+    has_variable = any(word.lstrip('"').startswith("$") for word in options)  # it may stand for `check`
+    return not (has_variable or is_any_on(_CHECKED_BY_HAPROXY | _OTHER_PATH, options))
+
+
+def _only_connecting(service: ServiceSettings) -> ServiceSettings:
+    check = service.check.model_copy(update={"type": "connect", "port": None, "timeout_s": CONNECT_WITHIN_S})
+    return service.with_keys({"mode": "http", "server_tls": None, "check": check})

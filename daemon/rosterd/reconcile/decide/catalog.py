@@ -1,0 +1,258 @@
+"""The services stage: gives each revision its table of services, and owns the claims of the declared ones.
+
+Declarations and the rollback of a canary are no edits: nothing is tried for them, and they go on while an edit is
+rejected. A candidate sees the same claims under its own settings, but only the last good revision changes them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Literal
+
+import structlog
+
+from rosterd.config.revision import ConfigRevision
+from rosterd.config.rollout import EditRollout
+from rosterd.config.template import Template
+from rosterd.members.hosts import DELETED
+from rosterd.members.table import EMPTY, Table
+from rosterd.model import AdminState, Member, Server, ServerKey
+from rosterd.policy import ServersByBackend
+from rosterd.policy.candidates import Ports
+from rosterd.reconcile.checks.successor_checks import Heir
+from rosterd.reconcile.decide.claims_file import ClaimsFile
+from rosterd.reconcile.features import TrafficSteering
+from rosterd.services.claims import NOTHING, REMEMBER_S, Claims, Settlement, StoredClaim, settle
+from rosterd.services.closed_projects import without_closed_projects
+from rosterd.services.declarers import Declarers, Demand
+from rosterd.services.handovers import Handover, handed_over, possible_handovers, with_history
+from rosterd.services.keys import tag_keys, word_of
+from rosterd.services.liveness import only_connecting
+from rosterd.services.parts import divide, parts_of, with_shared_maintenance
+from rosterd.services.permits import Permits
+from rosterd.services.removals import removed_services, without_futile_waits
+from rosterd.services.spec import ServiceSettings
+from rosterd.services.table import ServiceError, ServiceTable, Source, withholding
+from rosterd.services.unused_tags import TagCheck, UnusedTags, warnings_by_tag
+from rosterd.settings.schema import effective_service
+from rosterd.system.event_loop import LongSteps
+from rosterd.system.state_writer import StateWriter, StateWriters
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(slots=True)
+class _Settled:
+    """The last settlement under one revision, and what it was made from."""
+
+    revision: ConfigRevision
+    permits: Permits | None
+    """None without a block of `[[declared]]`."""
+    tags: TagCheck
+    declarers: Declarers
+    settlement: Settlement = NOTHING
+    claims: Claims | None = None
+    demands: Mapping[str, Demand] | None = None
+    expires_at: float | None = None
+    closed: frozenset[str] = frozenset()
+
+    @classmethod
+    def of(cls, revision: ConfigRevision, shared: Declarers) -> _Settled:
+        """The revisions that admit every member have the `shared` declarers, so that an edit parses no tags again."""
+        tags = TagCheck(has_blocks=bool(revision.settings.declared), rule_sets=revision.rulebook.sets)
+        permits = permits_of(revision)
+        if permits is not None and any(block.match for block in permits.blocks):
+            return cls(revision, permits, tags, Declarers(permits))
+        return cls(revision, permits, tags, shared)
+
+
+def permits_of(revision: ConfigRevision) -> Permits | None:
+    if not (settings := revision.settings).declared:
+        return None
+    return Permits(
+        settings.declared,
+        settings.services,
+        settings.proxy.unrouted,
+        revision.section_names,
+        rulebook=revision.rulebook,
+        ignored_tags=_ignored_tags(revision.template),
+    )
+
+
+def _ignored_tags(template: Template) -> frozenset[str]:
+    source = "".join((template.source, *(part.source for part in template.parts)))
+    words = {tag: word_of(ServiceSettings, tag) for tag in tag_keys(ServiceSettings)}
+    return frozenset(tag for tag, word in words.items() if word not in source)
+
+
+def declared_once(revision: ConfigRevision, members: Table, served: ServersByBackend, claims: Claims) -> ConfigRevision:
+    """Return the revision with the services that these members declare at the time 0, for a command."""
+    known, sources = _Settled.of(revision, Declarers()), []
+    if known.permits is not None:
+        declarers = known.declarers
+        declarers.follow(members, served, claims, parts_of(claims))
+        settlement = settle(*divide(claims, declarers.demands, known.permits), known.permits, 0.0)
+        sources.append(settlement.source(known.permits, declarers))
+        claims = settlement.claims
+    table = _without_unprotected(ServiceTable.of(revision.settings.services, *sources), known.tags, members, served)
+    table = without_closed_projects(table, revision.settings.policy.open_projects, members, served)
+    table = without_futile_waits(table, members, claims, 0.0)
+    return revision if table == revision.table else revision.with_services(table)
+
+
+def _without_unprotected(table: ServiceTable, tags: TagCheck, members: Table, served: ServersByBackend) -> ServiceTable:
+    """Return the table with the members barred that ask for a protection which their service lacks."""
+    tags.follow(members, table.services)
+    errors = tags.errors(served, table.barred)
+    return ServiceTable((*table.sources, Source(errors=errors))) if errors else table
+
+
+class Catalog:
+    def __init__(
+        self,
+        rollout: EditRollout,
+        file: ClaimsFile,
+        writers: StateWriters,
+        steering: TrafficSteering,
+        steps: LongSteps,
+        clock: Callable[[], float],
+    ) -> None:
+        self._rollout, self._file, self._steering, self._steps = rollout, file, steering, steps
+        self.unauthorized = frozenset[str]()
+        """An input, which `unauthorized_checks` owns."""
+        self.in_maintenance = frozenset[str]()
+        """An input, which `daemon/maintenance` owns."""
+        self._declarers = Declarers()
+        self._settled: list[_Settled] = []
+        self._errors: frozenset[ServiceError] = frozenset()
+        self.unused_tags: UnusedTags = {}
+        now = clock()
+        self._writer: StateWriter[Claims] = writers.add(
+            file.path, lambda claims: file.write(claims, clock()), self._note_file_error
+        )
+        self.claims = self._writer.load(partial(file.read, now), {})
+        # The remembered services must exist before the servers that HAProxy runs in them are adopted.
+        rollout.rebind(self._revisions(EMPTY, {}, now))
+
+    async def update(self, members: Table, served: ServersByBackend, now: float) -> bool:
+        """Bring the services of each revision up to date; return whether those of the last good one have changed."""
+        before = self._rollout.last_good_or_candidate.table
+        self._rollout.rebind(await self._steps.run(partial(self._revisions, members, served, now)))
+        applied = self._settled[0]
+        self._commit(applied)
+        self._note_unused_tags(applied.tags.found, members)
+        await self._writer.save(self.claims)  # before HAProxy gets their routes, which it also does after a failure
+        return applied.revision.table is not before
+
+    def forget(self, name: str) -> Literal["forgotten", "in use", "unknown"]:
+        """Give up the routes of a service without members."""
+        if (claim := self.claims.get(name)) is None:
+            return "unknown"
+        if claim.vacant_since is None:
+            return "in use"
+        self.claims = {role: each for role, each in self.claims.items() if role != name}
+        log.info("service.forgotten", service=name, routes=list(map(str, claim.routes)))
+        return "forgotten"
+
+    def note_health(self, served: ServersByBackend, answering: Mapping[ServerKey, bool]) -> None:
+        self.claims = with_history(self.claims, served, answering)
+
+    def heirs(self, members: Table) -> dict[Handover, Heir]:
+        """Return the handovers that the last update allows, each with what has to pass a health check first."""
+        known = self._settled[0]
+        if known.permits is None or not known.settlement.bids or known.settlement.claims is not self.claims:
+            return {}
+        heirs = {}
+        for handover in possible_handovers(
+            known.settlement, removed_services(members, self.claims, DELETED), known.closed
+        ):
+            bid = handover.bid
+            service = known.permits.service(bid.offer.role, bid.request)
+            if isinstance(service, ServiceSettings):
+                subjects = (members.entries[name].subject for name in known.declarers.members_with(bid.offer))
+                servers = [_server_of(each, service) for each in subjects if isinstance(each, Member)]
+                heirs[handover] = Heir(effective_service(service, known.revision.settings.proxy), servers)
+        return heirs
+
+    def hand_over(self, handover: Handover) -> None:
+        self.claims = handed_over(self.claims, handover.bid)
+        log.info("service.succeeded", service=handover.bid.owner, by=handover.bid.service, reason=handover.reason)
+
+    def _revisions(self, members: Table, served: ServersByBackend, now: float) -> list[ConfigRevision]:
+        """Return the last good revision and the candidate, each with its present services."""
+        self._settled = [
+            next((known for known in self._settled if known.revision == each), None)
+            or _Settled.of(each, self._declarers)
+            for each in filter(None, (self._rollout.last_good, self._rollout.candidate))
+        ]
+        for declarers in {each.declarers for each in self._settled if each.permits}:
+            declarers.follow(members, served, self.claims, parts_of(self.claims))
+        for each in self._settled:
+            configured = each.revision.settings.services
+            table = ServiceTable.of(configured, *self._declared(each, now))
+            table = _without_unprotected(table, each.tags, members, served)
+            table = without_closed_projects(table, each.revision.settings.policy.open_projects, members, served)
+            table = without_futile_waits(table, members, each.settlement.claims, now)
+            table = with_shared_maintenance(table, each.settlement.claims, self.in_maintenance)
+            if each.revision.settings.proxy.check_after_401 == "connect":
+                table = only_connecting(table, self.unauthorized)
+            if (table := withholding(table, self._steering.withheld_canaries(configured))) != each.revision.table:
+                each.revision = each.revision.with_services(table)
+        return [each.revision for each in self._settled]
+
+    def _declared(self, known: _Settled, now: float) -> Iterator[Source]:
+        if known.permits is None:
+            return
+        claims, demands = self.claims, known.declarers.demands
+        is_due = known.expires_at is not None and now >= known.expires_at
+        if is_due or known.claims is not claims or known.demands is not demands or known.closed != self.in_maintenance:
+            known.closed = self.in_maintenance
+            known.settlement = settle(
+                *divide(claims, demands, known.permits, known.closed), known.permits, now, known.settlement
+            )
+            known.claims, known.demands, known.expires_at = claims, demands, known.settlement.expires_at
+        yield known.settlement.source(known.permits, known.declarers)
+
+    def _commit(self, settled: _Settled) -> None:
+        if settled.claims is self.claims and settled.settlement.claims is not self.claims:  # not if one was forgotten
+            _log_changes(self.claims, settled.settlement.claims)
+            self.claims = settled.claims = settled.settlement.claims
+        known = self._errors
+        self._errors = frozenset(replace(each, spared=frozenset()) for each in settled.revision.table.errors)
+        for each in self._errors - known:
+            members = list(each.members[:10])
+            log.warning("declaration.refused", service=each.service, members=members, reason=each.text)
+
+    def _note_unused_tags(self, found: UnusedTags, members: Table) -> None:
+        if found is self.unused_tags:
+            return
+        new = {name: tags for name, tags in found.items() if tags != self.unused_tags.get(name)}
+        self.unused_tags = found
+        for each, names in warnings_by_tag(new, members).items():
+            log.warning("tag.unused", tag=each.tag, members=list(names[:10]), reason=each.text)
+
+    def _note_file_error(self, error: Exception) -> None:
+        effect = "after a restart, a route that two roles declare goes to the first by name"
+        log.warning("claims.backup_failed", error=f"{self._file.path}: {error}", effect=effect)
+
+
+def _server_of(member: Member, service: ServiceSettings) -> Server:
+    return Server(member.name, 0, member.address, Ports([service]).port_of(member, service), 1, AdminState.READY)
+
+
+def _keys(claim: StoredClaim) -> dict[str, object]:
+    lists = {"redirect_from": claim.redirects.names, "rules": claim.protection.rules, "allow": claim.protection.allow}
+    return dict(claim.options) | {key: list(values) for key, values in lists.items() if values}
+
+
+def _log_changes(old: Claims, new: Claims) -> None:
+    for role in sorted(old.keys() | new.keys()):
+        before, after = old.get(role), new.get(role)
+        if after is None:
+            log.info("service.forgotten", service=role, routes=list(map(str, old[role].routes)))
+        elif before is None or (before.routes, _keys(before)) != (after.routes, _keys(after)):
+            log.info("service.declared", service=role, routes=list(map(str, after.routes)), keys=_keys(after))
+        elif before.vacant_since is None and after.vacant_since is not None:
+            log.info("service.vacated", service=role, kept_for_s=REMEMBER_S)

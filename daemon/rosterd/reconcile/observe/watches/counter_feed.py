@@ -1,0 +1,70 @@
+"""The one poller of HAProxy's request counters. It reads only what its followers want, and as often as they do."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Collection
+from typing import Final, NamedTuple, Protocol
+
+from rosterd.errors import ProxyError
+from rosterd.model.counters import Reading
+from rosterd.proxy.request_counts import read_counters
+from rosterd.proxy.socket import HAProxySocket
+from rosterd.reconcile.state.haproxy import HAProxyState
+from rosterd.system.event_loop import next_time
+
+COUNTS_WITHIN_S: Final = 2.0
+IDLE_EVERY_S: Final = 2.0
+
+
+class Interest(NamedTuple):
+    """What a follower wants to have read at present."""
+
+    services: Collection[str] = ()
+    every_s: float = IDLE_EVERY_S
+    tables: Collection[str] = ()
+    with_backends: bool = False
+
+
+class Follower(Protocol):
+    def interest(self, took_s: float, /) -> Interest:
+        """`took_s` is how long its last reading took."""
+
+    async def take(self, reading: Reading | None) -> None:
+        """Called at each interval; with None if it wanted nothing, or HAProxy did not respond."""
+
+
+class CounterFeed:
+    def __init__(self, socket: HAProxySocket, haproxy: HAProxyState, clock: Callable[[], float]) -> None:
+        self._socket, self._haproxy, self._clock = socket, haproxy, clock
+        self._wakeups: dict[Follower, asyncio.Event] = {}
+
+    async def read(
+        self, services: Collection[str], tables: Collection[str] = (), *, with_backends: bool = False
+    ) -> Reading:
+        """Read once. Raises `ProxyError`."""
+        running = self._haproxy.running
+        present = running.backends.keys() & services if running else ()  # HAProxy refuses a name that it lacks
+        return await read_counters(self._socket, present, tables, with_backends=with_backends)
+
+    async def serve(self, follower: Follower) -> None:
+        """Feed a follower until cancelled."""
+        wakeup, took_s = self._wakeups.setdefault(follower, asyncio.Event()), 0.0
+        while True:
+            wakeup.clear()
+            began_at, interest, reading = self._clock(), follower.interest(took_s), None
+            if interest.services or interest.tables:
+                with contextlib.suppress(ProxyError):  # the loop reports it
+                    reading = await self.read(interest.services, interest.tables, with_backends=interest.with_backends)
+            await follower.take(reading)
+            now = self._clock()
+            took_s = now - began_at
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(next_time(now, interest.every_s) - now):
+                    await wakeup.wait()
+
+    def hurry(self, follower: Follower) -> None:
+        """End a follower's present interval, since its interest has changed."""
+        if follower in self._wakeups:
+            self._wakeups[follower].set()

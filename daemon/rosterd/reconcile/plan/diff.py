@@ -1,0 +1,591 @@
+"""Compares desired with running servers, and finds the next step between them. Pure.
+
+A plan is one step. What it waits for is read back, and the next plan continues from what HAProxy shows then. Health is
+not a difference. A change that this HAProxy cannot take at run time is a reason to reload; the others do not wait.
+
+- A new server has its weight at once, and HAProxy sends it no request before its first check has passed. One with an
+  agent check or `init-state`, or whose addition was interrupted, gets its weight after that check.
+- In a burst or a large backend, the daemon checks new servers before it adds them: see `own_checks`.
+- A server whose first check HAProxy has skipped gets a probe, which makes that check: see `probes`.
+- A server whose check hangs although it responds again is removed and added anew: nothing else ends that check.
+- A new server with a manual state gets its weight in the step after that state, so that no request reaches it.
+- A server is removed in steps: weight 0, maintenance, deletion. The last two wait for its requests to finish, up to the
+  drain deadline. Where requests would go on coming at weight 0, maintenance follows at once: see `backend_facts`.
+- The last server of a member that has left keeps its weight while the backend has a queue, up to the drain deadline.
+- An away server takes the same steps, except the deletion, and keeps its weight for `enable server`.
+- A server that is to be removed keeps its traffic while no other one serves and one is about to. Any larger minimum is
+  the business of `policy`.
+- An enabled agent check controls weight and state. It is disabled before a server is taken out, since it would undo
+  that, and enabled again with the server's weight.
+- With sticky cookies a drain is maintenance, in which no check runs. The server returns as down until checks pass.
+- In panic mode the checks of failing servers are disabled, and enabled again afterwards.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Collection, Container, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from rosterd.model import (
+    Action,
+    AddServer,
+    AdminState,
+    AgentCheck,
+    Backend,
+    CutSessions,
+    Desired,
+    DisableAgent,
+    EnableAgent,
+    EnableChecks,
+    IgnoreChecks,
+    Nothing,
+    Plan,
+    Reason,
+    ReasonKind,
+    Reload,
+    RemoveProbe,
+    RemoveServer,
+    Running,
+    RunningServer,
+    Runtime,
+    Server,
+    ServerKey,
+    SetEndpoint,
+    SetState,
+    SetWeight,
+    Wait,
+)
+from rosterd.model.backend_facts import BackendFacts
+from rosterd.model.members_only import MembersOnly
+from rosterd.model.plan import FIRST_CHECK, NEXT_STEP, OWN_CHECK, QUEUE, REPLACEMENT
+from rosterd.proxy.config_text import add_server
+from rosterd.proxy.runtime_api.actions import MAX_OPTIONS
+from rosterd.reconcile.checks.own_checks import MIN_BURST, OwnChecks, Verdict
+from rosterd.reconcile.plan import probes
+from rosterd.reconcile.plan.dirty_set import DirtySet
+from rosterd_node.shared.server_keywords import is_any_on, is_on
+
+MAX_SLICED_SHARE = 0.1
+"""New servers up to this share of a backend are added over several steps. More come at once, by a reload: if they
+replace the old servers, the first slice would otherwise get all the traffic."""
+
+_HAVE_CHECK = frozenset({"check", "agent-check"})
+"""Options with which a new server gets no request at first."""
+
+NAMES_SHOWN = 3
+
+
+@dataclass(frozen=True, slots=True)
+class PlanningContext:
+    """What a runtime step depends on besides desired and running state. Times are monotonic seconds."""
+
+    now: float = 0.0
+    drain_s: float = 0.0
+    departed: Mapping[ServerKey, float] = field(default_factory=dict)
+    """Since when each undesired or away server gets no new requests."""
+    may_serve_queue: Container[ServerKey] = ()
+    """Those of them that may go on serving a queue; see `Outcome.may_serve_queue`."""
+    unchecked: Mapping[ServerKey, float] = field(default_factory=dict)
+    """Since when the first check of a server has been due without beginning."""
+    overtaken: Container[ServerKey] = ()
+    """Those of them whose check HAProxy has skipped, since it has begun that of a server which was added later."""
+    lost: frozenset[ServerKey] = frozenset()
+    """Servers that are down although they respond, because they never responded to HAProxy's running check."""
+    refused: Mapping[Action, str] = field(default_factory=dict)
+    check_s: float = math.inf
+    """The time within which a first check should begin."""
+    closed: frozenset[str] = frozenset()
+    """Services that take no new server before the reload: it changes the options of the others too, and until then
+    two servers could take traffic where the configuration allows one, such as two writers of a database."""
+    awaited: frozenset[str] = frozenset()
+    """Services to which the coming reload adds static servers."""
+    cookies: Container[str] = ()
+    """Services whose servers keep their clients at weight 0, so that only maintenance drains them."""
+    facts: Mapping[str, BackendFacts] = field(default_factory=dict)
+    returning: Container[ServerKey] = ()
+    """Servers that leave maintenance as up, since a deploy has only kept them behind a new version."""
+    own_checks: OwnChecks | None = None
+    """None if HAProxy makes all first checks."""
+    polled_at: float = math.inf
+    dirty: DirtySet = field(default_factory=DirtySet)
+    """The previous diff, used as a cache."""
+    members_only: MembersOnly = field(default_factory=MembersOnly, compare=False)
+    """The filter that `dirty` was made with, also a cache."""
+
+
+def max_additions(servers: int) -> int:
+    """Return how many servers one step adds to a backend of `servers`: about 0.2 s of work.
+
+    Every command searches HAProxy's list of servers: 700 fit in an empty backend, 350 beside 1,000, 63 beside 10,000.
+    """
+    return max(1, int(700 / (1 + servers / 1000)))
+
+
+def state_in_haproxy(server: Server) -> AdminState:
+    """Return the state that HAProxy shows: a drain by tag is weight 0, and no state of HAProxy."""
+    if server.state is AdminState.DRAIN and not server.is_by_hand:
+        return AdminState.READY
+    return server.state
+
+
+class RuntimeStep:
+    """Builds one step: `actions`, what they wait for, and `reasons` to reload."""
+
+    def __init__(
+        self, desired: Desired, running: Running, context: PlanningContext, reasons: tuple[Reason, ...]
+    ) -> None:
+        self.actions: list[Action] = []
+        self.waits: list[Wait] = []
+        self.reasons = list(reasons)
+        self._unused_probes = set(running.probes)
+        self._new_probes = Counter[str]()
+        self._is_burst = False
+        self._passed: list[AddServer] = []
+        self._config_differs = bool(reasons)
+        self._desired = desired
+        self._static = desired.contents.template_servers if desired.contents else {}
+        self._with_static = running.backends
+        self._running = context.members_only.of(running, self._static)
+        self._context = context
+
+    def take(self) -> None:
+        """Compare all servers. Nothing is done with an HAProxy whose configuration is not from rosterd."""
+        if not self._running.structure:
+            # Not made by us: what its backends are is not known, and a name may be the same by chance.
+            return
+        dirty = self._context.dirty.after(self._desired, self._running)
+        forced: dict[str, set[str]] = {}
+        for service, name in self._desired.forced:
+            forced.setdefault(service, set()).add(name)
+        lost = self._context.lost
+        additions = []
+        concerned = {*dirty.names, *forced, *(service for service, _ in lost)}
+        for backend in [each for each in self._desired.backends if each.service in concerned]:
+            found = self._running.backends.get(backend.service, {})
+            if not found and self._config_differs:
+                continue  # it may not even be there yet
+            names = {*dirty.names.get(backend.service, ()), *forced.get(backend.service, ())}
+            names = names.union(name for service, name in lost if service == backend.service and name in found)
+            if not names:
+                continue
+            wanted = backend.by_name
+            additions.append((backend, found, [wanted[name] for name in sorted(names) if name not in found]))
+            returning = (found[name] for name in forced.get(backend.service, ()) if name in found)
+            is_awaited = backend.service in self._context.awaited or any(not each.up for each in returning)
+            stay = _stay(backend, found, is_awaited=is_awaited)
+            self._change_running(backend, found, names, stay)
+        self.actions += (RemoveProbe(*key) for key in sorted(self._unused_probes))
+        # Additions come last, because they are slow, and a drain is more urgent. Those that serve at once lead them.
+        first_addition = len(self.actions)
+        self._is_burst = sum(len(new) for _, _, new in additions) >= MIN_BURST
+        for addition in additions:
+            self._add_new(*addition)
+        self.actions[first_addition:first_addition] = self._passed
+
+    def _change_running(
+        self, backend: Backend, found: Mapping[str, RunningServer], names: Collection[str], stay: frozenset[str]
+    ) -> None:
+        """Plan the next step of each of these servers that HAProxy runs. Those that `stay` only wait."""
+        service = backend.service
+        wanted = backend.by_name
+        away = {name for name in names if name in wanted and (service, name) in self._context.departed}
+        has_leavers = bool(away) or any(name not in wanted for name in names)
+        by_maintenance = has_leavers and self._leaves_by_maintenance(backend)
+        for name in sorted(stay.union(name for name in names if name in found)):
+            if name in stay:
+                self.waits.append(Wait(service, name, REPLACEMENT))
+            elif name in away:
+                self._away_step(service, wanted[name], found[name], by_maintenance=by_maintenance)
+            elif name in wanted:
+                self._update(service, wanted[name], found[name])
+            elif self._is_needed_for_queue(backend, found[name]):
+                self.waits.append(Wait(service, name, QUEUE))
+            else:
+                self._remove_step(service, found[name], by_maintenance=by_maintenance)
+
+    # --- servers to add or to update ----------------------------------------------------------------------------
+
+    def _add_new(self, backend: Backend, found: Mapping[str, RunningServer], new: Sequence[Server]) -> None:
+        if new and backend.service in self._context.closed:
+            names = ", ".join(server.name for server in new[:NAMES_SHOWN])
+            detail = f"{backend.service}: {names} with the other options that servers beside it get"
+            self.reasons.append(Reason(ReasonKind.SERVER_ADDED, detail))
+            return
+        limit = max_additions(len(found))
+        if len(new) > max(limit, MAX_SLICED_SHARE * len(backend.servers)):
+            detail = f"{backend.service}: {len(new)} servers to add, a reload is faster"
+            self.reasons.append(Reason(ReasonKind.SERVER_ADDED, detail))
+            return
+        for server in new[:limit]:
+            self._add(backend.service, server, is_large=len(found) >= probes.LARGE_BACKEND)
+        self.waits += (Wait(backend.service, server.name, NEXT_STEP) for server in new[limit:])
+
+    def _add(self, service: str, server: Server, *, is_large: bool) -> None:
+        addition = add_server.addition(self._desired.contents, service, server.name, self._running.version)
+        if addition.obstacle:
+            detail = f"{service}/{server.name} at {server.address} port {server.port}: {addition.obstacle}"
+            self.reasons.append(Reason(ReasonKind.SERVER_ADDED, detail))
+            return
+        action = AddServer(service, server, addition.options)
+        match self._own_verdict(action, may_begin=is_large or self._is_burst):
+            case Verdict.PENDING:
+                self.waits.append(Wait(service, server.name, OWN_CHECK))
+            case Verdict.PASSED:
+                self._passed.append(replace(action, has_passed=True))
+            case Verdict.LEFT_TO_HAPROXY:
+                self._add_unchecked(action, with_probe=is_large)
+
+    def _own_verdict(self, action: AddServer, *, may_begin: bool) -> Verdict:
+        """The daemon knows the check of the desired configuration, so it stands in only for a worker that runs that."""
+        own_checks = self._context.own_checks
+        runs_desired = not self._config_differs and self._desired.structure == self._running.structure
+        if own_checks and runs_desired and _takes_traffic(action.server) and action not in self._context.refused:
+            return own_checks.verdict(action.service, action.server, may_begin=may_begin)
+        return Verdict.LEFT_TO_HAPROXY
+
+    def _add_unchecked(self, action: AddServer, *, with_probe: bool) -> None:
+        service, server = action.service, action.server
+        has_old_probe = (service, server.name) in self._running.probes  # it is removed in this step
+        if with_probe and _takes_traffic(server) and is_on("check", action.options) and not has_old_probe:
+            self._probe(service, server, waited_s=0.0)
+        # An agent's percentages refer to the weight of the addition, which itself sets 0 for such a server.
+        if server.is_by_hand and not is_on("agent-check", action.options):
+            action = replace(action, server=server.with_weight(0))
+        if self._act(action):
+            state = state_in_haproxy(server)
+            if state is not AdminState.READY:
+                self._act(SetState(service, server.name, state))
+            if server.weight > 0 and is_any_on(_HAVE_CHECK, action.options):
+                self.waits.append(Wait(service, server.name, FIRST_CHECK))
+
+    def _update(self, service: str, server: Server, found: RunningServer) -> None:
+        name = server.name
+        if (service, name) in self._context.lost and found.state is AdminState.READY and not found.up:
+            self._take_out(service, name)
+            self._act(RemoveServer(service, name))
+            return
+        if server.id != found.id:
+            detail = f"{service}/{name}: id {found.id} to {server.id}"
+            self.reasons.append(Reason(ReasonKind.SERVER_CHANGED, detail))
+        if server.endpoint != (found.address, found.port):
+            self._act(SetEndpoint(service, name, server.address, server.port))
+        weight = found.weight
+        state = state_in_haproxy(server)
+        if _has_stale_initial_weight(server, found):
+            detail = f"{service}/{name}: weight {found.initial_weight} to {server.weight}, on a line with agent-check"
+            self.reasons.append(Reason(ReasonKind.SERVER_CHANGED, detail))
+            if found.agent is AgentCheck.ON:  # the agent check overrides any weight that we set
+                return
+        is_out = not _takes_traffic(server) and (weight, found.state) != (server.weight, state)
+        # The agent may have ended the maintenance of a `disabled` line, which `found` does not show.
+        may_be_in = found.agent is AgentCheck.ON and server.is_by_hand
+        if may_be_in or (found.agent is AgentCheck.ON and is_out):
+            self._disable_agent(service, found)
+            weight = 0
+        is_added = found.check_off and not found.checked and found.state is AdminState.MAINT
+        is_taken_out = state is AdminState.MAINT and server.weight == 0
+        # As in `_take_out`, a weight of 0 may be outdated. Disabling an agent check has just set it.
+        may_have_weight = is_taken_out and found.state is not state and found.agent is not AgentCheck.ON
+        # The rest of an addition was cut off, or a tag asks for maintenance. With a weight, that would look manual.
+        if ((is_added or is_taken_out) and weight > 0) or may_have_weight:
+            self._act(SetWeight(service, name, 0))
+            weight = 0
+        if found.state is not state or may_be_in:
+            # No check ran in maintenance, and a roll has restarted the application meanwhile.
+            is_back = service in self._context.cookies and (found.state, state) == (AdminState.MAINT, AdminState.READY)
+            needs_check = is_back and (service, name) not in self._context.returning
+            self._act(SetState(service, name, state, needs_check and is_on("check", self._options(service, name))))
+        self._update_checks((service, name), found)
+        if weight != server.weight or found.is_untried:
+            self._update_weight(service, server, found, weight)
+
+    def _options(self, service: str, name: str) -> Sequence[str]:
+        return self._desired.contents.options.get((service, name), ()) if self._desired.contents else ()
+
+    def _update_checks(self, key: ServerKey, found: RunningServer) -> None:
+        if key in self._desired.forced:
+            if not (found.check_off and found.up):
+                self._act(IgnoreChecks(*key))
+        elif found.check_off:
+            self._act(EnableChecks(*key))
+
+    def _update_weight(self, service: str, server: Server, found: RunningServer, weight: int) -> None:
+        name = server.name
+        awaits_first_check = (weight == 0 or found.is_untried) and _takes_traffic(server) and not found.checked
+        if awaits_first_check and not self._has_passed_probe(service, server, found):
+            self.waits.append(Wait(service, name, FIRST_CHECK))
+            self._probe_if_skipped(service, server, found)
+            if not found.is_untried:
+                return
+        if weight == server.weight:
+            return
+        if found.agent is AgentCheck.OFF and _takes_traffic(server) and found.check_failure and not found.up:
+            return  # enabling the agent check would mark a failed server up
+        self._act(SetWeight(service, name, server.weight))
+        if server.is_by_hand:
+            return  # the agent check would end the manual state
+        if found.agent is AgentCheck.OFF and weight == 0 and not _has_stale_initial_weight(server, found):
+            self._act(EnableAgent(service, name))
+
+    def _disable_agent(self, service: str, found: RunningServer) -> None:
+        """Disable the agent check, which would undo our changes, and clear the state that it has set."""
+        self._act(DisableAgent(service, found.name))
+        self._act(SetWeight(service, found.name, 0))
+        if found.out_by_agent is not AdminState.READY:
+            self._act(SetState(service, found.name, AdminState.READY))
+
+    # --- first checks that HAProxy has skipped ---------------------------------------------------------------------
+
+    def _has_passed_probe(self, service: str, server: Server, found: RunningServer) -> bool:
+        """If so, the server gets the result, and the probe is removed."""
+        key = service, found.name
+        if not probes.has_passed(self._running.probes.get(key), server):
+            return False
+        self._unused_probes.discard(key)
+        self.actions.append(RemoveProbe(*key, marks_up=found.is_untried))
+        return True
+
+    def _probe_if_skipped(self, service: str, server: Server, found: RunningServer) -> None:
+        key, context = (service, found.name), self._context
+        since = context.unchecked.get(key)
+        if since is None or found.rising:  # a server that is down needs `rise` checks of its own
+            return
+        is_late = min(context.now, context.polled_at) >= since + context.check_s
+        if is_late or key in context.overtaken or key in self._running.probes:
+            self._unused_probes.discard(key)
+            self._probe(service, server, context.now - since)
+
+    def _probe(self, service: str, server: Server, waited_s: float) -> None:
+        addition = add_server.addition(self._desired.contents, service, server.name, self._running.version)
+        proxy = self._desired.contents.proxies.get(service) if self._desired.contents else None
+        options = probes.options_of(addition.options, has_cookies=proxy is not None and proxy.dynamic_cookie)
+        if addition.obstacle or len(options) > MAX_OPTIONS:
+            return
+        steps = probes.next_steps(service, server, options, self._running.probes.get((service, server.name)), waited_s)
+        if steps:
+            self._new_probes[service] += 1
+        # A long batch would hold up drains, and may outlast its timeout.
+        if self._new_probes[service] <= max_additions(len(self._running.backends[service])):
+            for action in steps:
+                self._act(action)
+
+    # --- servers to remove -----------------------------------------------------------------------------------------
+
+    def _leaves_by_maintenance(self, backend: Backend) -> bool:
+        """Return whether the leaving servers go into maintenance at once.
+
+        The last server does not: its sticky clients have nowhere to go, and HAProxy 3.2 fails its queued requests.
+        """
+        service, facts = backend.service, self._context.facts.get(backend.service)
+        if service in self._context.cookies:
+            return True
+        return facts is not None and facts.leaves_by_maintenance and self._has_successor(backend)
+
+    def _is_needed_for_queue(self, backend: Backend, server: RunningServer) -> bool:
+        """Return whether a leaving server is the only one that could take the requests which wait in the backend."""
+        service = backend.service
+        if (service, server.name) not in self._context.may_serve_queue or not server.serves:
+            return False
+        may_have_queue = self._running.queued.get(service) != 0  # it is read only from now on
+        return may_have_queue and not self._is_past_deadline(service, server.name) and not self._has_successor(backend)
+
+    def _has_successor(self, backend: Backend) -> bool:
+        """Return whether a server that stays in the backend gets requests."""
+        service = backend.service
+
+        def stays(name: str) -> bool:
+            wanted = backend.by_name.get(name)
+            return _takes_traffic(wanted) if wanted else (service, name) in self._static
+
+        return any(each.serves and stays(name) for name, each in self._with_static.get(service, {}).items())
+
+    def _is_past_deadline(self, service: str, name: str) -> bool:
+        context = self._context
+        return context.now >= context.departed.get((service, name), context.now) + context.drain_s
+
+    def _away_step(self, service: str, server: Server, found: RunningServer, *, by_maintenance: bool) -> None:
+        """Take the next step of a removal, but keep the server and its weight."""
+        name = server.name
+        sessions = self._running.sessions.get((service, name))
+        is_over = sessions == 0 or (sessions is not None and self._is_past_deadline(service, name))
+        if found.state is AdminState.DRAIN and not (is_over or by_maintenance):
+            server = replace(server, state=AdminState.DRAIN)  # maintenance may cut its requests
+        self._update(service, server, found)
+        if not is_over:
+            self.waits.append(Wait(service, name, "running requests"))
+        elif sessions:
+            self._act(CutSessions(service, name, sessions))
+
+    def _remove_step(self, service: str, server: RunningServer, *, by_maintenance: bool) -> None:
+        name = server.name
+        sessions = self._running.sessions.get((service, name))
+        if server.agent is AgentCheck.ON and server.out_by_agent is AdminState.MAINT:
+            self._act(DisableAgent(service, name))
+            self._take_out(service, name)  # if that maintenance ended, its sticky clients would return
+            self.waits.append(Wait(service, name, "running requests"))
+        elif server.agent is AgentCheck.ON:
+            self._disable_agent(service, server)
+            self.waits.append(Wait(service, name, "running requests"))
+        elif by_maintenance and server.state is not AdminState.MAINT:
+            self._take_out(service, name)
+            self.waits.append(Wait(service, name, "running requests"))
+        elif server.weight > 0 and server.state is AdminState.READY:
+            self._act(SetWeight(service, name, 0))
+            self.waits.append(Wait(service, name, "running requests"))
+        elif sessions is None:
+            self.waits.append(Wait(service, name, "running requests"))
+        elif sessions > 0 and not self._is_past_deadline(service, name):
+            self.waits.append(Wait(service, name, f"{sessions} running requests"))
+        else:
+            if server.state is not AdminState.MAINT:
+                self._take_out(service, name)
+            if sessions > 0:
+                self._act(CutSessions(service, name, sessions))
+            self._act(RemoveServer(service, name))
+
+    def _take_out(self, service: str, name: str) -> None:
+        """Put a server into maintenance, with weight 0 so that it is not taken for a manual override.
+
+        A weight that was seen as 0 is set too: HAProxy may have restarted since, with the weight of the file.
+        """
+        self._act(SetWeight(service, name, 0))
+        self._act(SetState(service, name, AdminState.MAINT))
+
+    def _act(self, action: Action) -> bool:
+        """Add an action to the plan; returns False if this worker has refused it before: a reason to reload."""
+        refusal = self._context.refused.get(action)
+        if refusal is None:
+            self.actions.append(action)
+            return True
+        detail = f"{action.service}/{action.name}: HAProxy refused: {refusal}"
+        self.reasons.append(Reason(ReasonKind.COMMAND_REJECTED, detail))
+        return False
+
+
+def _stay(backend: Backend, found: Mapping[str, RunningServer], *, is_awaited: bool) -> frozenset[str]:
+    """Return the servers that are to be taken out, but keep their traffic for now.
+
+    Without them no server would serve, and another one is about to: after its checks, in panic mode, or because
+    a reload adds a static server.
+    """
+    if any(
+        _takes_traffic(server) and server.name in found and _serves(found[server.name]) for server in backend.servers
+    ):
+        return frozenset()
+    serving = frozenset(name for name, server in found.items() if _serves(server))
+    wanted = {server.name for server in backend.servers if _takes_traffic(server)}
+    is_about_to = any(name not in found or _is_about_to_serve(found[name]) for name in wanted)
+    return serving if is_about_to or is_awaited else frozenset()
+
+
+def _is_about_to_serve(found: RunningServer) -> bool:
+    return not _is_in(found) or found.is_untried or found.rising
+
+
+def _takes_traffic(server: Server) -> bool:
+    return server.weight > 0 and server.state is AdminState.READY
+
+
+def _has_stale_initial_weight(server: Server, found: RunningServer) -> bool:
+    """True if the agent's percentages would refer to an initial weight other than the desired one.
+
+    That does not matter during a manual state, in which the agent check is off, and a drained line has weight 0.
+    """
+    has_agent = found.agent is not AgentCheck.NONE and not server.is_by_hand
+    return has_agent and server.weight not in (0, found.initial_weight)
+
+
+def _is_in(found: RunningServer) -> bool:
+    return found.weight > 0 and found.state is AdminState.READY
+
+
+def _serves(found: RunningServer) -> bool:
+    return _is_in(found) and found.up
+
+
+def compare(
+    desired: Desired, running: Running, context: PlanningContext | None, text: tuple[Reason, ...] | None = None
+) -> Plan:
+    """Return the next step toward the desired state; without a `context`, by reloads alone.
+
+    `text` are the reasons to reload besides servers; by default the config hashes are compared. Static servers are
+    part of the configuration, and are not compared here.
+    """
+    found = structure_reasons(desired, running) if text is None else text
+    if context is None:
+        own = desired.contents.template_servers if desired.contents else {}
+        reasons = (*found, *_all_reasons(desired, MembersOnly().of(running, own)))
+        return Reload(reasons) if reasons else Nothing()
+    step = RuntimeStep(desired, running, context, found)
+    step.take()
+    if step.reasons:
+        return Reload(tuple(step.reasons), tuple(step.actions), tuple(step.waits))
+    if step.actions or step.waits:
+        return Runtime(tuple(step.actions), tuple(step.waits))
+    return Nothing()
+
+
+def is_settled(plan: Plan, slow_first_checks: Collection[ServerKey] = ()) -> bool:
+    """Return whether HAProxy runs what is desired, apart from servers that still drain or whose first check is slow."""
+    if not isinstance(plan, Runtime):
+        return isinstance(plan, Nothing)
+    slow_services = {service for service, _ in slow_first_checks}
+
+    def ends_soon(wait: Wait) -> bool:
+        if wait.what == FIRST_CHECK:
+            return (wait.service, wait.name) not in slow_first_checks
+        if wait.what == REPLACEMENT:
+            return wait.service not in slow_services
+        return wait.what in (OWN_CHECK, NEXT_STEP)
+
+    return not plan.actions and not any(map(ends_soon, plan.waits))
+
+
+def without_manual_drains(desired: Desired) -> Desired:
+    """Return what a new worker runs at first: no file has a drain state, so a manual drain is weight 0 there."""
+    backends = tuple(replace(backend, servers=tuple(map(_as_in_file, backend.servers))) for backend in desired.backends)
+    return replace(desired, backends=backends)
+
+
+def _as_in_file(server: Server) -> Server:
+    return replace(server, weight=0) if server.state is AdminState.DRAIN else server
+
+
+def _all_reasons(desired: Desired, running: Running) -> Iterator[Reason]:
+    for backend in desired.backends:
+        # HAProxy leaves a backend without servers out of `show servers state`.
+        yield from _server_reasons(backend, running.backends.get(backend.service, {}))
+
+
+def structure_reasons(desired: Desired, running: Running) -> tuple[Reason, ...]:
+    """Return the reason to reload for another template or other settings; empty when HAProxy runs these."""
+    if desired.structure == running.structure:
+        return ()
+    was = running.structure or "unknown"
+    return (Reason(ReasonKind.STRUCTURE, f"template or settings: {was} to {desired.structure}"),)
+
+
+def _server_reasons(backend: Backend, running: Mapping[str, RunningServer]) -> Iterator[Reason]:
+    wanted = {server.name for server in backend.servers}
+    for server in backend.servers:
+        found = running.get(server.name)
+        label = f"{backend.service}/{server.name}"
+        if found is None:
+            yield Reason(ReasonKind.SERVER_ADDED, f"{label} at {server.address} port {server.port}")
+        elif changed := _changed(server, found):
+            yield Reason(ReasonKind.SERVER_CHANGED, f"{label}: {', '.join(changed)}")
+    for name in sorted(running.keys() - wanted):
+        yield Reason(ReasonKind.SERVER_REMOVED, f"{backend.service}/{name}")
+
+
+def _changed(server: Server, running: RunningServer) -> list[str]:
+    pairs: tuple[tuple[str, object, object], ...] = (
+        ("id", running.id, server.id),
+        ("address", running.address, server.address),
+        ("port", running.port, server.port),
+        ("weight", running.weight, server.weight),
+        ("state", running.state.value, state_in_haproxy(server).value),
+    )
+    return [f"{label} {old} to {new}" for label, old, new in pairs if old != new]

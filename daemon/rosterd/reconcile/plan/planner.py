@@ -1,0 +1,528 @@
+"""The plan of a pass: nothing, runtime actions, or a reload with its reasons. Pure.
+
+The daemon and `rosterd plan` both call `next_plan`, so they cannot disagree. `diff` compares the servers; this module
+compares the rest of the configuration, and `Planner` remembers what a plan needs from earlier passes.
+
+- Any difference outside the server lines, or in the options of a server, is a reason to reload. With `reload.on_text`
+  set to `warn` it is only reported, unless an edit caused it. The same holds for the order of backups.
+- A candidate that needs a new worker gets no runtime commands before its reload.
+- What a reload cannot fix is no reason for one: a server that the template omits, or a difference that survived a
+  reload with this very configuration. These are reported in `Planned.left`.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+
+from rosterd.config.revision import is_of_revision
+from rosterd.config.rollout import EditRollout
+from rosterd.model import (
+    Action,
+    Desired,
+    HostChange,
+    LineChange,
+    Nothing,
+    Options,
+    Plan,
+    Reason,
+    ReasonKind,
+    Reload,
+    Running,
+    Runtime,
+    ServerKey,
+)
+from rosterd.model.backend_facts import BackendFacts
+from rosterd.model.layered import changed_keys
+from rosterd.model.members_only import MembersOnly
+from rosterd.model.plan import Planned
+from rosterd.proxy.config_text.host_map import host_changes
+from rosterd.proxy.config_text.parser import frame_changes, section_names
+from rosterd.proxy.runtime_api.actions import is_word
+from rosterd.reconcile.checks.own_checks import CheckResult, OwnChecks
+from rosterd.reconcile.plan.alpn_checks import AlpnChecks
+from rosterd.reconcile.plan.backend_changes import (
+    BackendChanges,
+    awaiting_traffic,
+    backend_changes,
+    leaving_services,
+    with_backends,
+    with_leaving,
+    without_servers_of,
+)
+from rosterd.reconcile.plan.backup_order import misplaced_backups
+from rosterd.reconcile.plan.diff import NAMES_SHOWN, PlanningContext, compare, structure_reasons, without_manual_drains
+from rosterd.reconcile.plan.running_config import RunningConfig, template_servers_of, text_of, text_on_disk
+from rosterd.reconcile.plan.survivors import Survivors
+from rosterd.reconcile.plan.transitions import Transitions
+from rosterd.reconcile.state.membership import Membership
+from rosterd.reconcile.state.outcome import Goal, Outcome
+from rosterd.services.route_map import RULES, steered_services
+from rosterd.settings import Settings
+
+CHECK_LATE_S = 0.005
+"""How long after `health_check_spread_s` a first check that has not begun counts as skipped."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PlannerInput:
+    """Everything that a plan is made from.
+
+    `text` is the worker's configuration. `seen` lacks the limits that come from the settings. `by_reload` forbids
+    runtime commands for once. `on_trial` marks a candidate that the last good revision can stand in for.
+    `reload_anyway` is a reason to reload whatever HAProxy runs. `left` survived a reload with this configuration.
+    """
+
+    desired: Desired
+    settings: Settings
+    running: Running | None
+    text: RunningConfig
+    seen: PlanningContext
+    by_reload: bool = False
+    on_trial: bool = False
+    reload_anyway: str = ""
+    left: frozenset[Reason] = field(default_factory=frozenset)
+    held: tuple[Reason, ...] = ()
+    """Reasons that back off, so that no step may count on their reload."""
+    cookies: frozenset[str] = frozenset()
+    """The services that are sticky by cookie."""
+    facts: Mapping[str, BackendFacts] = field(default_factory=dict)
+    returning: frozenset[ServerKey] = frozenset()
+
+
+def next_plan(inputs: PlannerInput) -> Planned:
+    if inputs.reload_anyway:
+        return Planned(Reload((Reason(ReasonKind.STRUCTURE, inputs.reload_anyway),)))
+    running = inputs.running
+    if running is None:
+        return Planned(None)
+    backends = _backends(inputs, running)
+    found = _text_difference(inputs, running, backends)
+    desired, omitted = _without_omitted(with_leaving(inputs.desired, backends.gone))
+    is_only_reported = inputs.settings.reload.on_text == "warn" and not found.is_edit
+    reasons = () if is_only_reported else tuple(each for each in found.reasons if each not in inputs.held)
+    closed = frozenset() if is_only_reported or found.is_edit else found.services
+    plan = with_backends(_plan(inputs, desired, running, reasons, closed), backends, running, inputs.text)
+    other_rules = _services_with_other_rules(inputs)
+    # A reload that brings services or rules, or takes services away, does so with their entries in the map.
+    brings_entries = backends.reasons or backends.new or backends.gone or other_rules
+    if not (isinstance(plan, Reload) and (brings_entries or _new_services(inputs))):
+        plan = _with_hosts(plan, inputs, running)
+    if isinstance(plan, Reload):  # a new server may be the one that asks for the new rules, or lacks the route
+        plan = without_servers_of(plan, other_rules | _services_that_lose_routes(inputs))
+    # A candidate either gets a new worker, or is accepted first.
+    misplaced = () if inputs.on_trial else tuple(misplaced_backups(desired, running))
+    if not is_only_reported:
+        plan = _with_reasons(plan, misplaced)
+    futile: tuple[Reason, ...] = ()
+    if isinstance(plan, Reload):
+        futile = tuple(reason for reason in plan.reasons if reason in inputs.left)
+        plan = _without(replace(plan, lines=found.lines), futile + inputs.held)
+    left = (*omitted, *(found.reasons + misplaced if is_only_reported else ()), *futile)
+    return Planned(plan, left, futile, found.lines)
+
+
+def is_trial_by_reload(inputs: PlannerInput) -> bool:
+    """True for a candidate that needs a new worker."""
+    running = inputs.running
+    if running is None or not inputs.on_trial:
+        return False
+    return bool(_text_difference(inputs, running, _backends(inputs, running)).reasons)
+
+
+def differences_left(desired: Desired, running: Running) -> tuple[Reason, ...]:
+    """Return how a worker that has just loaded the desired configuration differs from it."""
+    shown, _ = _without_omitted(desired)
+    plan = compare(without_manual_drains(shown), running, None)
+    plan = _with_reasons(plan, tuple(misplaced_backups(shown, running)))
+    return plan.reasons if isinstance(plan, Reload) else ()
+
+
+def _plan(
+    inputs: PlannerInput, desired: Desired, running: Running, reasons: tuple[Reason, ...], closed: frozenset[str]
+) -> Plan:
+    if inputs.on_trial and reasons:
+        return Reload(reasons)
+    proxy = inputs.settings.proxy
+    if proxy.apply_mode == "reload":
+        plan = compare(desired, running, None, reasons)
+    elif inputs.by_reload:
+        # No file can express a manual drain, which would thus be a reason to reload for ever.
+        plan = compare(without_manual_drains(desired), running, None, reasons)
+    else:
+        check_s = proxy.health_check_spread_s + CHECK_LATE_S
+        awaited = _awaited(desired, running) if reasons else frozenset()
+        context = replace(inputs.seen, drain_s=proxy.drain_timeout_s, check_s=check_s, closed=closed, awaited=awaited)
+        context = replace(context, cookies=inputs.cookies, facts=inputs.facts, returning=inputs.returning)
+        alpn_checks = AlpnChecks(running, inputs.text)
+        context = replace(context, lost=alpn_checks.restartable(context.lost))
+        plan = alpn_checks.guarded(compare(desired, running, context, reasons))
+    return Reload(plan.reasons) if inputs.on_trial and isinstance(plan, Reload) else plan
+
+
+def _backends(inputs: PlannerInput, running: Running) -> BackendChanges:
+    by_reload = inputs.by_reload or inputs.settings.proxy.apply_mode == "reload"
+    refused = None if by_reload else inputs.seen.refused
+    return backend_changes(inputs.desired, running, inputs.text, refused)
+
+
+def _with_hosts(plan: Plan, inputs: PlannerInput, running: Running) -> Plan:
+    """Return the plan with the changes of the map of host names, which a new worker reads from its file."""
+    contents, known, proxy = inputs.desired.contents, inputs.text.contents, inputs.settings.proxy
+    if contents is None or (inputs.on_trial and isinstance(plan, Reload)):
+        return plan
+    before = known.hosts if known else {}
+    if before is contents.hosts or before == contents.hosts:
+        return plan
+    path = str(proxy.hosts_file)  # only now, since it asks the file system
+    changes = tuple(host_changes(before, contents.hosts, path))
+    if isinstance(plan, Runtime) and (awaiting := awaiting_traffic(plan, running)):
+        changes = tuple(each for each in changes if each.command == "del" or each.service not in awaiting)
+    if not changes:
+        return plan
+    refused = inputs.seen.refused
+    obstacle = next((f"host {each.host}: HAProxy refused: {refused[each]}" for each in changes if each in refused), "")
+    if lacking := inputs.text.added_backends.intersection(steered_services(contents.hosts)):
+        obstacle = f"service {min(lacking)} was added at run time, without the rule by which rosterd chooses a server"
+    if known is None or obstacle or inputs.by_reload or proxy.apply_mode == "reload" or not is_word(path):
+        reason = Reason(ReasonKind.TEXT, obstacle or f"host names: {len(changes)} changed")
+        return _with_reasons(plan, (reason,))
+    return Runtime(changes, ()) if isinstance(plan, Nothing) else replace(plan, actions=_around(plan.actions, changes))
+
+
+def _with_reasons(plan: Plan, reasons: tuple[Reason, ...]) -> Plan:
+    """Return the plan with further reasons to reload. Its actions do not wait for that reload."""
+    if not reasons:
+        return plan
+    if isinstance(plan, Reload):
+        return replace(plan, reasons=(*plan.reasons, *reasons))
+    return Reload(reasons, plan.actions, plan.waits) if isinstance(plan, Runtime) else Reload(reasons)
+
+
+def _around(actions: tuple[Action, ...], changes: tuple[HostChange, ...]) -> tuple[Action, ...]:
+    """A service gets its rules before any new server, and its routes after them."""
+    rules = dict.fromkeys(each for each in changes if each.name.endswith(RULES) and each.command != "del")
+    return (*rules, *actions, *(each for each in changes if each not in rules))
+
+
+def _services_with_other_rules(inputs: PlannerInput) -> frozenset[str]:
+    """Return the services that are to get rules which the worker does not apply to them."""
+    contents, known = inputs.desired.contents, inputs.text.contents
+    if contents is None or known is None or contents.hosts is known.hosts or contents.hosts == known.hosts:
+        return frozenset()
+    changed = (key for key, value in contents.hosts.items() if key.endswith(RULES) and known.hosts.get(key) != value)
+    return frozenset(key.removesuffix(RULES) for key in changed)
+
+
+def _services_that_lose_routes(inputs: PlannerInput) -> frozenset[str]:
+    """Return the services that still get the requests of a route which is to lead to a new service."""
+    contents, known, new = inputs.desired.contents, inputs.text.contents, set(_new_services(inputs))
+    if contents is None or known is None or not new:
+        return frozenset()
+    return frozenset(service for key, service in known.hosts.items() if contents.hosts.get(key) in new)
+
+
+def _new_services(inputs: PlannerInput) -> list[str]:
+    """Return the services for which the worker has no section."""
+    if (known := inputs.text.contents) is None:
+        return []
+    there = section_names(known).union(known.backends.names)
+    return [each.service for each in inputs.desired.backends if each.service not in there]
+
+
+def _awaited(desired: Desired, running: Running) -> frozenset[str]:
+    """Return the services with a static server that HAProxy does not run yet."""
+    own = desired.contents.template_servers if desired.contents else {}
+    return frozenset(service for service, name in own if name not in running.backends.get(service, {}))
+
+
+def _without(plan: Reload, futile: tuple[Reason, ...]) -> Plan:
+    reasons = tuple(reason for reason in plan.reasons if reason not in futile)
+    if reasons:
+        return replace(plan, reasons=reasons)
+    return Runtime(plan.actions, plan.waits) if plan.actions or plan.waits else Nothing()
+
+
+def _without_omitted(desired: Desired) -> tuple[Desired, list[Reason]]:
+    """Return the desired state without the servers that the template omits, and those as reasons."""
+    omitted = desired.omitted
+    if not omitted:
+        return desired, []
+    keys = frozenset(omitted)
+    backends = tuple(
+        replace(each, servers=tuple(server for server in each.servers if (each.service, server.name) not in keys))
+        for each in desired.backends
+    )
+    details = (f"{service}/{name}: the text has no server line for it" for service, name in omitted)
+    return replace(desired, backends=backends), [Reason(ReasonKind.TEXT, detail) for detail in details]
+
+
+# --- the rest of the configuration ------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class _Difference:
+    """What differs besides the set of servers. In `services`, options of servers differ."""
+
+    reasons: tuple[Reason, ...] = ()
+    lines: tuple[LineChange, ...] = ()
+    services: frozenset[str] = frozenset()
+    is_edit: bool = False
+
+
+def _text_difference(inputs: PlannerInput, running: Running, backends: BackendChanges) -> _Difference:
+    desired, known = inputs.desired, inputs.text
+    contents = desired.contents
+    if contents is None or not running.structure:
+        return _Difference(structure_reasons(desired, running), is_edit=True)
+    changed = tuple(_changed_options(contents.options, running, known))
+    services = frozenset(change.service for change in changed)
+    lines = tuple(line for change in changed for line in change.lines)
+    if desired.structure == running.structure:
+        reasons = (*backends.reasons, *(change.reason for change in changed))
+        if backends.reasons and known.contents is not None:
+            lines = (*frame_changes(known.contents, contents), *lines)
+        return _Difference(reasons, lines, services, is_edit=bool(backends.reasons) or inputs.on_trial)
+    if known.contents is not None:
+        lines = (*frame_changes(known.contents, contents), *lines)
+    detail = _in_figures(lines, known, f"{running.structure} to {desired.structure}")
+    if is_of_revision(desired.structure, running.structure):
+        cause = "declared services" if inputs.settings.declared else "text that depends on the servers"
+        if new := _new_services(inputs):
+            cause = f"members have declared {', '.join(new[:NAMES_SHOWN])}{' and more' if new[NAMES_SHOWN:] else ''}"
+        reason = Reason(ReasonKind.TEXT, f"{cause}: {detail}")
+        return _Difference((reason, *(change.reason for change in changed)), lines, services)
+    reason = Reason(ReasonKind.STRUCTURE, f"template or settings: {detail}")
+    return _Difference((reason,), lines, services, is_edit=True)
+
+
+def _in_figures(lines: tuple[LineChange, ...], known: RunningConfig, digests: str) -> str:
+    if known.contents is None:
+        return f"{digests}; the text that HAProxy runs is not known"
+    if not lines:
+        return f"{digests}; no line that is there now differs"
+    added = sum(1 for line in lines if line.is_added)
+    return f"{_number(added)} added, {_number(len(lines) - added)} removed"
+
+
+def _number(lines: int) -> str:
+    return f"{lines} line{'' if lines == 1 else 's'}"
+
+
+@dataclass(frozen=True, slots=True)
+class _OptionsChange:
+    """Servers of one service that have the same options and should have the same others; `old` is None if unknown."""
+
+    service: str
+    names: tuple[str, ...]
+    old: Options | None
+    new: Options
+
+    @property
+    def reason(self) -> Reason:
+        old = "unknown ones" if self.old is None else f"'{' '.join(self.old)}'"
+        return Reason(ReasonKind.TEXT, f"{self.service}/{self._names}: options {old} to '{' '.join(self.new)}'")
+
+    @property
+    def lines(self) -> Iterator[LineChange]:
+        if self.old is not None:
+            yield self._line(self.old, is_added=False)
+        yield self._line(self.new, is_added=True)
+
+    @property
+    def _names(self) -> str:
+        shown = ", ".join(self.names[:NAMES_SHOWN])
+        more = len(self.names) - NAMES_SHOWN
+        return f"{shown} and {more} more" if more > 0 else shown
+
+    def _line(self, options: Options, *, is_added: bool) -> LineChange:
+        return LineChange(is_added, f"servers of {self.service}", f"server {self._names} … {' '.join(options)}".strip())
+
+
+def _changed_options(
+    wanted: Mapping[ServerKey, Options], running: Running, known: RunningConfig
+) -> Iterator[_OptionsChange]:
+    """Yield the running servers whose options differ, grouped by old and new options."""
+    groups: dict[tuple[str, Options | None, Options], list[str]] = {}
+    for key in sorted(changed_keys(known.options, wanted)):
+        service, name = key
+        old, new = known.options.get(key), wanted.get(key)
+        if new is not None and old != new and name in running.backends.get(service, {}):
+            groups.setdefault((service, old, new), []).append(name)
+    mixed = _mixed(wanted) if any(old is None for _, old, _ in groups) else frozenset()
+    for (service, old, new), names in groups.items():
+        if old is not None or service in mixed:
+            yield _OptionsChange(service, tuple(sorted(names)), old, new)
+
+
+def _mixed(wanted: Mapping[ServerKey, Options]) -> frozenset[str]:
+    """The services whose servers do not all have the same options."""
+    found: dict[str, set[Options]] = {}
+    for (service, _), options in wanted.items():
+        found.setdefault(service, set()).add(options)
+    return frozenset(service for service, different in found.items() if len(different) > 1)
+
+
+MAX_DIFFERENCES_SHOWN = 3
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WorkerState:
+    """HAProxy's worker at the time of a plan.
+
+    `by_reload` says that the runtime API has failed too often. `silence` and `certificate` are reasons why only a new
+    worker will respond, or have a certificate; both are usually empty.
+    """
+
+    running: Running | None
+    refused: Mapping[Action, str] = field(default_factory=dict)
+    by_reload: bool = False
+    silence: str = ""
+    certificate: str = ""
+    polled_at: float = math.inf
+    lost_checks: frozenset[ServerKey] = frozenset()
+    first_checks: Mapping[ServerKey, CheckResult] = field(default_factory=dict)
+    """The first checks that the daemon has begun."""
+
+
+class Planner:
+    def __init__(self, rollout: EditRollout, membership: Membership) -> None:
+        self.planned = Planned(None)
+        self._rollout = rollout
+        self._membership = membership
+        self.transitions = Transitions()
+        self._converged: Desired | None = None
+        self._text = RunningConfig()
+        self._members_only = MembersOnly()
+        self._left: tuple[str, frozenset[Reason]] = ("", frozenset())
+        self._survivors = Survivors()
+
+    def knows_config_of(self, running: Running) -> bool:
+        return running.pid == self._text.pid
+
+    def running_map(self) -> Mapping[str, str]:
+        """Return the entries of the worker's map, as far as they are known."""
+        return self._text.contents.hosts if self._text.contents else {}
+
+    def learn_config(self, desired: Desired, running: Running, *, on_disk: str | None, good: str | None) -> None:
+        """Find the configuration of a worker that this process did not start by a reload.
+
+        When the daemon starts, the file may be newer than the worker. A HAProxy that restarts later has read the
+        file.
+        """
+        texts: Iterable[str | None] = (good, on_disk) if self._text.pid == 0 else (on_disk, good)
+        own = template_servers_of(desired, running, self._rollout.newest, self._rollout.last_good_or_candidate)
+        self._text = text_on_disk(texts, running, own)
+        if on_disk == desired.text:  # it lacks only what is set at run time, such as the weights of zones
+            self._converged = None
+
+    def learn_map(self, entries: Mapping[str, str] | None) -> None:
+        """Take the entries that this worker shows, in place of those of its file."""
+        self._text = self._text.with_map(entries)
+
+    def plan(self, goal: Goal, worker: WorkerState, now: float) -> Planned:
+        outcome, on_trial = goal.outcome, goal.is_on_trial and not self._rollout.goes_back
+        if not (on_trial and is_trial_by_reload(self._inputs(outcome, worker, now, on_trial=True))):
+            self._note_transitions(outcome, worker.running, now)
+        inputs = self._inputs(outcome, worker, now, on_trial=on_trial)
+        planned = self._hold_survivors(next_plan(inputs), inputs, now)
+        if isinstance(planned.plan, Reload):
+            meanwhile = self._meanwhile(goal.fallback, worker, now) if goal.is_on_trial else planned.plan
+            planned = replace(planned, meanwhile=meanwhile)
+        self.planned = planned
+        return planned
+
+    def _hold_survivors(self, planned: Planned, inputs: PlannerInput, now: float) -> Planned:
+        """Return the plan without the reasons that back off. An edit and a forced reload never wait for them."""
+        plan = planned.plan
+        if plan is None or inputs.on_trial or inputs.reload_anyway:
+            return planned
+        if isinstance(plan, Runtime) and self._survivors.have_refusals:
+            return planned  # a new worker refuses a command only once it has got it
+        survivors = self._survivors.among(plan.reasons if isinstance(plan, Reload) else (), inputs.desired, now)
+        if not survivors:
+            return planned
+        if self._survivors.are_held(now):
+            planned = next_plan(replace(inputs, held=survivors))
+        else:
+            self.expect_new_worker()
+        return replace(planned, left=(*planned.left, *survivors))
+
+    def is_drift(self, planned: Planned, desired: Desired) -> bool:
+        """True if HAProxy has changed although the desired state has not."""
+        if isinstance(planned.plan, Nothing):
+            self._converged, self._text = desired, self._text.sharing_options_of(desired)
+            return False
+        if planned.plan is None:
+            return False
+        converged, self._converged = self._converged, None
+        # A disabled machine that leaves keeps its line, and yet begins the steps of a removal.
+        has_leavers = any(name in desired.lines.get(service, ()) for service, name in self.transitions.departed)
+        return converged == desired and not has_leavers
+
+    def expect_new_worker(self) -> None:
+        """A new worker differs for a moment, which is no drift."""
+        self._converged = None
+
+    def note_actions(self, done: tuple[Action, ...], desired: Desired, now: float) -> None:
+        """Note that added servers have the options of the desired configuration, and await their first check."""
+        self.transitions.note_actions(done, now)
+        self._text = self._text.after(done, desired)
+
+    def note_reload(self, desired: Desired, pid: int, running: Running | None) -> str:
+        """Note that worker `pid` has loaded the desired configuration; return how it differs, empty if it does not."""
+        self._text = text_of(desired, pid)
+        if running is None:
+            return "it does not answer on its runtime socket"
+        self.transitions.note_reload(running)
+        self._survivors.note_reload(self.planned.plan.reasons if isinstance(self.planned.plan, Reload) else (), desired)
+        left = differences_left(desired, running)
+        self._left = desired.text, frozenset(left)
+        details = "; ".join(reason.detail for reason in left[:MAX_DIFFERENCES_SHOWN])
+        return f"it still differs: {details}" if left else ""
+
+    def _meanwhile(self, fallback: Outcome | None, worker: WorkerState, now: float) -> Plan:
+        """Return the plan by the last good revision while a candidate waits for its reload."""
+        if fallback is None or worker.running is None:
+            return Nothing()
+        self._note_transitions(fallback, worker.running, now)
+        return next_plan(self._inputs(fallback, worker, now, on_trial=False)).plan or Nothing()
+
+    def _inputs(self, outcome: Outcome, worker: WorkerState, now: float, *, on_trial: bool) -> PlannerInput:
+        transitions, (text, left) = self.transitions, self._left
+        goes_back = "back to the last good settings and template" if self._rollout.goes_back else ""
+        return PlannerInput(
+            desired=outcome.desired,
+            running=worker.running,
+            settings=outcome.revision.settings,
+            cookies=outcome.revision.cookies,
+            facts=outcome.revision.facts,
+            returning=outcome.revision.steering.returning,
+            text=self._text,
+            seen=PlanningContext(
+                now,
+                departed=transitions.departed,
+                may_serve_queue=frozenset(filter(outcome.may_serve_queue, transitions.departed)),
+                unchecked=transitions.unchecked,
+                overtaken=transitions.overtaken,
+                lost=worker.lost_checks,
+                refused=worker.refused,
+                own_checks=None if on_trial else OwnChecks(outcome, worker.first_checks),
+                polled_at=worker.polled_at,
+                dirty=transitions.dirty,
+                members_only=self._members_only,
+            ),
+            by_reload=worker.by_reload,
+            on_trial=on_trial,
+            reload_anyway=goes_back or worker.silence or worker.certificate,
+            left=left if left and text == outcome.text else frozenset(),
+        )
+
+    def _note_transitions(self, outcome: Outcome, running: Running | None, now: float) -> None:
+        if outcome.revision.settings.proxy.apply_mode == "reload":
+            self.transitions.forget()
+        elif running is not None:
+            leaving = with_leaving(outcome.desired, leaving_services(outcome.desired, running, self._text))
+            of_members = self._members_only.of(running, self._membership.template_servers)
+            self.transitions.note(leaving, of_members, now, outcome.away)

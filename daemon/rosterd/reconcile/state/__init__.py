@@ -1,0 +1,1 @@
+"""What the loop knows between passes. Each class has one writer, which its docstring names."""

@@ -1,0 +1,154 @@
+"""The member table over time. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable, Mapping, Sequence
+from dataclasses import replace
+
+from rosterd.escaping import shown_name
+from rosterd.members.flap_damping import DampedMembers, DampingLimits, Penalties, Service, updated_penalties
+from rosterd.members.table import EMPTY, ROLE, Table, advance, advance_some, inherit
+from rosterd.members.validation import NO_RULES, TaggedService, TagRules, names_a_service
+from rosterd.model import (
+    Address,
+    Change,
+    Entry,
+    Member,
+    MemberRecord,
+    ServerKey,
+    Snapshot,
+    Status,
+)
+from rosterd.model.layered import between_common_ends, changed_keys, plain
+
+
+class Membership:
+    """The member table, and the penalties of flapping members. Written by `Decider`."""
+
+    def __init__(self, template_servers: Iterable[ServerKey] = ()) -> None:
+        self.table = EMPTY
+        self.penalties: Penalties = {}
+        self.template_servers = frozenset(template_servers)
+        """Static servers: the template defines them, and the loop neither adds nor removes them."""
+        self.own_weights: frozenset[str] = frozenset()
+        """The services in which each balancer has weights of its own."""
+        self._taken: Snapshot | None = None
+        self._compared: tuple[Snapshot, Sequence[MemberRecord] | None] | None = None
+        """A reply that is about to be taken, with the records in which it differs from the last one."""
+        self._damped = DampedMembers()
+        self._rules: tuple[Iterable[TaggedService], TagRules] = (), NO_RULES
+        self._balancers = self._searched = EMPTY
+
+    @property
+    def balancers(self) -> Table:
+        """The table of the balancers alone. Every pass needs it, so only changed members are visited."""
+        entries, known = self.table.entries, self._balancers.entries
+        changed = changed_keys(self._searched.entries, entries)
+        found = {name: entries[name] for name in changed if name in entries and _is_balancer(entries[name])}
+        if found or not changed.isdisjoint(known):
+            self._balancers = replace(EMPTY, entries={name: known[name] for name in known.keys() - changed} | found)
+        self._searched = self.table
+        return self._balancers
+
+    def own_address(self, snapshot: Snapshot | None) -> Address | None:
+        """Return the address of the member whose agent has sent this reply; None while that is not known."""
+        entry = self.table.entries.get(shown_name(snapshot.agent)) if snapshot else None
+        return entry.subject.address if entry and isinstance(entry.subject, Member) else None
+
+    def tags_of(self, raw_name: bytes) -> Mapping[str, str]:
+        """Return the tags of the member with this name, as the agent sends it; none while it is not known."""
+        entry = self.table.entries.get(shown_name(raw_name))
+        return entry.subject.tags if entry and isinstance(entry.subject, Member) else {}
+
+    def inherit(self, names: Iterable[str], now: float) -> None:
+        """Add servers that HAProxy already runs and that the agent has not reported."""
+        inherited, known = inherit(names, now), self.table
+        unlisted = inherited.entries.keys() - known.entries.keys()
+        entries = plain(inherited.entries) | plain(known.entries)
+        self.table = Table(entries, known.rules, known.unlisted | unlisted)
+
+    def number_of_news(self, snapshot: Snapshot | None, services: Iterable[TaggedService]) -> int:
+        """Return how many records `advance` has to visit."""
+        is_same_validation = self._rules_of(services) == self.table.rules
+        if snapshot is None or (snapshot is self._taken and is_same_validation):
+            return 0
+        records = self._changed_records(snapshot) if is_same_validation else None
+        return len(snapshot.records if records is None else records)
+
+    def advance(
+        self,
+        snapshot: Snapshot | None,
+        now: float,
+        limits: DampingLimits,
+        *,
+        served: Container[str],
+        services: Iterable[Service],
+    ) -> tuple[Change, ...]:
+        """Update the table from the agent's newest reply; returns the changes.
+
+        A reply that was taken before changes nothing, except that a member that is `unseen` and no longer `served` is
+        forgotten, and that other service names or `services.tags` have the members validated again.
+        """
+        rules = self._rules_of(services)
+        is_old = snapshot is self._taken and rules == self.table.rules
+        if snapshot is None or (is_old and not self._forgets(served)):
+            return ()
+        before, some = self.table, self._changed_records(snapshot)
+        following = None
+        if some is not None and rules.tagged == before.rules.tagged:
+            named = () if rules == before.rules else filter(names_a_service, snapshot.records)
+            following = advance_some(
+                before, {each.name: each for each in (*some, *named)}.values(), now, served=served, rules=rules
+            )
+        table, changes = following or advance(before, snapshot.records, now, served=served, services=services)
+        self.penalties = updated_penalties(self.penalties, before, table, served, limits, now, services=services)
+        # Last: after an error before this line, the next pass takes the reply again.
+        self.table, self._taken, self._compared = table, snapshot, None
+        return changes
+
+    def damped_until(self, limits: DampingLimits, now: float) -> Mapping[str, float]:
+        """Return the alive members that are damped, each with the time at which that ends."""
+        return self._damped_members.until(self.penalties, limits, now) if self.penalties else {}
+
+    def strictly_damped_until(self, limits: DampingLimits, now: float) -> Mapping[str, float]:
+        """Return the members that are damped even if no other would serve, each with the time at which that ends."""
+        return self._damped_members.strictly_until(self.penalties, limits, now) if self.penalties else {}
+
+    @property
+    def _damped_members(self) -> DampedMembers:
+        self._damped.follow(self.table)
+        return self._damped
+
+    def set_template_servers(self, keys: Iterable[ServerKey]) -> None:
+        if (found := frozenset(keys)) is not self.template_servers and found != self.template_servers:
+            self.template_servers = found  # later stages compare by identity
+
+    def set_own_weights(self, services: frozenset[str]) -> None:
+        self.own_weights = services
+
+    def _rules_of(self, services: Iterable[TaggedService]) -> TagRules:
+        if services is not self._rules[0]:
+            self._rules = services, TagRules.of(services)
+        return self._rules[1]
+
+    def _forgets(self, served: Container[str]) -> bool:
+        table = self.table
+        return any(table.entries[name].status is Status.UNSEEN and name not in served for name in table.unlisted)
+
+    def _changed_records(self, snapshot: Snapshot) -> Sequence[MemberRecord] | None:
+        """Return the records that may differ from those of the last reply; None if a member is not there any more."""
+        if self._compared is None or self._compared[0] is not snapshot:
+            self._compared = snapshot, self._records_since_last(snapshot)
+        return self._compared[1]
+
+    def _records_since_last(self, snapshot: Snapshot) -> Sequence[MemberRecord] | None:
+        if self._taken is None:
+            return None
+        before, after = between_common_ends(self._taken.records, snapshot.records)
+        records = snapshot.records[after]
+        gone = {each.name for each in self._taken.records[before]}.difference(each.name for each in records)
+        return None if gone else records
+
+
+def _is_balancer(entry: Entry) -> bool:
+    return isinstance(entry.subject, Member) and entry.subject.role == ROLE

@@ -1,0 +1,1 @@
+"""What follows when HAProxy accepts or refuses a configuration."""
