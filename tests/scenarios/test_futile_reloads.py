@@ -7,8 +7,8 @@ from testbed.balancer import Balancer
 MISREADS_A_BACKEND = """
 import os, runpy
 from rosterd.model import Reason, ReasonKind
-from rosterd.reconcile.planning import planner, survivors
-from rosterd.reconcile.planning.backend_changes import BackendChanges, backend_changes
+from rosterd.reconcile.plan import planner, survivors
+from rosterd.reconcile.plan.backend_changes import BackendChanges, backend_changes
 
 def with_a_ghost(*arguments):
     if os.path.exists({flag!r}):
