@@ -15,7 +15,7 @@ from rosterd.api import schema
 from rosterd.api.acme import differing_accounts
 from rosterd.api.wording import duration
 from rosterd.escaping import first_few
-from rosterd.members.table import ROLE, lost_balancers
+from rosterd.members.table import BALANCER_ROLE, lost_balancers
 from rosterd.model import Address, Member, Status
 from rosterd.model.member import BalancerState
 from rosterd.report import Report
@@ -86,7 +86,7 @@ def _routes_digest(claims: Claims) -> str:
 def alive_balancers(report: Report) -> Mapping[str, Address]:
     """Return the balancers that are alive, by their Serf names, in the order of these."""
     members = (entry.subject for entry in report.table.entries.values() if entry.status is Status.ALIVE)
-    found = {each.name: each.address for each in members if isinstance(each, Member) and each.role == ROLE}
+    found = {each.name: each.address for each in members if isinstance(each, Member) and each.role == BALANCER_ROLE}
     return dict(sorted(found.items()))
 
 

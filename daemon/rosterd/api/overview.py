@@ -19,7 +19,7 @@ from rosterd.api.same_cookies import CookieIndex, SharedCookies
 from rosterd.api.schema import RuleDifference
 from rosterd.api.wording import shown_state
 from rosterd.api.wrong_ports import wrong_ports
-from rosterd.members.table import ROLE as BALANCER_ROLE
+from rosterd.members.table import BALANCER_ROLE
 from rosterd.model import AdminState, Backend, Entry, Member, Quarantined, RunningServer, Server, Status
 from rosterd.model.layered import changed_keys
 from rosterd.model.running import WAIT_SERVER

@@ -22,7 +22,7 @@ from rosterd.errors import (
     SerfUnreachable,
 )
 from rosterd.escaping import escaped
-from rosterd.members.table import ROLE, lost_balancers
+from rosterd.members.table import BALANCER_ROLE, lost_balancers
 from rosterd.model import AdminState, MemberRecord
 from rosterd.serf.act_event import EVENT, Act, payload_of
 from rosterd.serf.node_names import Node, find, nodes_of
@@ -117,7 +117,7 @@ class Cluster:
 
 
 def _balancers(records: Sequence[MemberRecord]) -> tuple[Node, ...]:
-    found = [record for record in records if record.tags.get(b"role") == ROLE.encode()]
+    found = [record for record in records if record.tags.get(b"role") == BALANCER_ROLE.encode()]
     return (*(node for node in nodes_of(found) if node.is_alive), *nodes_of(lost_balancers(found)))
 
 

@@ -44,7 +44,7 @@ from rosterd.errors import (
     RosterdError,
     SettingsError,
 )
-from rosterd.members.table import EMPTY, ROLE, Table, advance, inherit
+from rosterd.members.table import BALANCER_ROLE, EMPTY, Table, advance, inherit
 from rosterd.model import (
     Address,
     AdminState,
@@ -161,7 +161,11 @@ def with_shares(
     weight that it has unless the settings give it another one, and ignored checks stay ignored.
     """
     own = status.get("agent", {}).get("address")
-    here = (each.subject for each in entries.values() if isinstance(each.subject, Member) and each.subject.role == ROLE)
+    here = (
+        each.subject
+        for each in entries.values()
+        if isinstance(each.subject, Member) and each.subject.role == BALANCER_ROLE
+    )
     tags = next((each.tags for each in here if str(each.address) == own), {})
     shown = {each["name"]: each for each in status.get("services", ())}
     backends, forced = list[Backend](), set[ServerKey]()
@@ -584,7 +588,7 @@ def _left_out(table: Table, decision: Decision, *, is_of_file: bool) -> Iterator
             continue  # a running cluster remembers members that are gone, and may have some for other purposes
         elif entry.status is not Status.ALIVE:
             yield name, f"status is {entry.status.value}"
-        elif isinstance(entry.subject, Member) and entry.subject.role != ROLE:
+        elif isinstance(entry.subject, Member) and entry.subject.role != BALANCER_ROLE:
             yield name, f"no service matches the tags (role={entry.subject.role or ''}); see services.match"
 
 

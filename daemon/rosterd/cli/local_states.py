@@ -40,7 +40,7 @@ from rosterd.model import (
 )
 from rosterd.proxy.socket import HAProxySocket, carry_out, observe
 from rosterd.reconcile.observe.poll_schedule import MAX_FULL_POLL_S
-from rosterd.serf.forget_query import END_NOTES, UNKNOWN
+from rosterd.serf.forget_query import END_STORED_STATES, UNKNOWN
 from rosterd.serf.node_names import ambiguity_remedy, one_port_refusal
 from rosterd.serf.own_node import own_name
 from rosterd.serf.rpc import ask_balancers
@@ -271,7 +271,7 @@ class LocalCommand:
             has_note = True
         elif state is AdminState.READY:
             # Also for a member that is back: its note is not listed, and lasts until HAProxy shows the state.
-            has_note = await self._ask(END_NOTES, target) != UNKNOWN.encode() or _has_note(target, status)
+            has_note = await self._ask(END_STORED_STATES, target) != UNKNOWN.encode() or _has_note(target, status)
         if actions := tuple(_actions(states, await observe(self._haproxy))):
             await carry_out(self._haproxy, actions)
             return False

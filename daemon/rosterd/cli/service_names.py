@@ -7,7 +7,7 @@ from typing import Final
 
 from rosterd.errors import NodeUnknown
 from rosterd.escaping import escaped, shown_name
-from rosterd.members.table import ROLE
+from rosterd.members.table import BALANCER_ROLE
 from rosterd.serf.host_query import QUERY, services_in
 from rosterd.serf.rpc import ask_balancers, members
 from rosterd.settings import SerfSettings
@@ -40,7 +40,7 @@ def service_meant(serf: SerfSettings, word: str) -> str:
 async def _services_with(serf: SerfSettings, name: str) -> list[str]:
     address, key = serf.host_port, serf.plain_auth_key
     alive = (each for each in await members(address, key) if each.status == b"alive")
-    balancers = [shown_name(each.name) for each in alive if each.tags.get(b"role") == ROLE.encode()]
+    balancers = [shown_name(each.name) for each in alive if each.tags.get(b"role") == BALANCER_ROLE.encode()]
     payload = name.encode("ascii", "replace")
     responses = await ask_balancers(address, key, QUERY, payload, balancers, ANSWER_WITHIN_S)
     return sorted({service for response in responses.values() for service in services_in(response)})

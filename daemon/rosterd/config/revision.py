@@ -25,7 +25,7 @@ from rosterd.config.template_variables import (
     with_servers,
 )
 from rosterd.errors import TemplateError
-from rosterd.members.table import UNKNOWN, Table, balancers_of
+from rosterd.members.table import UNKNOWN_BALANCERS, Table, balancers_of
 from rosterd.model import Address, Backend, Balancers, Desired, Endpoint, ServerKey
 from rosterd.model.backend_facts import BackendFacts
 from rosterd.policy import Own, TemplateServers
@@ -123,7 +123,7 @@ class ConfigRevision:
     """By service, the one that takes its requests while it has no server."""
     is_adjusted: bool = field(compare=False, default=False)
     """True if the effective weights of some service follow its servers' health."""
-    balancers: Balancers = field(default=UNKNOWN, compare=False)
+    balancers: Balancers = field(default=UNKNOWN_BALANCERS, compare=False)
     """The balancers that the template's variables have."""
     in_maintenance: frozenset[str] = field(default=frozenset(), compare=False)
     """The services that `rosterd maint --service` has closed."""
@@ -255,7 +255,7 @@ class ConfigRevision:
 
     def beside(self, table: Table, own: Address | None) -> ConfigRevision:
         """Return the same revision with the balancers of a member table; `own` is this one's address."""
-        balancers = balancers_of(table, own) if self.may_name_balancers else UNKNOWN
+        balancers = balancers_of(table, own) if self.may_name_balancers else UNKNOWN_BALANCERS
         if balancers == self.balancers:
             return self
         known = replace(self.without_servers, balancer=balancers.this, balancers=balancers.others)

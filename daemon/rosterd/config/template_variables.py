@@ -27,7 +27,7 @@ from rosterd.config.template_types import (
     changed,
 )
 from rosterd.errors import TemplateError
-from rosterd.members.table import UNKNOWN
+from rosterd.members.table import UNKNOWN_BALANCERS
 from rosterd.model import AdminState, Backend, Balancer, Balancers, Server
 from rosterd.model.memo import once_for_each
 from rosterd.model.running import WAIT_SERVER_ID
@@ -80,7 +80,7 @@ SAMPLES = (
 )
 """A server of each kind for which a template may write different lines."""
 
-SAMPLE_BALANCERS = Balancers(UNKNOWN.this, (Balancer("sample-balancer", IPv4Address("192.0.2.3")),))
+SAMPLE_BALANCERS = Balancers(UNKNOWN_BALANCERS.this, (Balancer("sample-balancer", IPv4Address("192.0.2.3")),))
 
 WITHOUT_TLS = TlsSettings()
 
@@ -180,7 +180,7 @@ def variables(
     proxy: ProxySettings,
     services: Iterable[ServiceSettings],
     backends: Iterable[Backend],
-    balancers: Balancers = UNKNOWN,
+    balancers: Balancers = UNKNOWN_BALANCERS,
     tls: TlsSettings = WITHOUT_TLS,
 ) -> Variables:
     services = tuple(services)

@@ -13,7 +13,7 @@ import structlog
 from rosterd.config.rollout import EditRollout
 from rosterd.errors import ProxyError, SerfError
 from rosterd.escaping import shown_name
-from rosterd.members.table import ROLE
+from rosterd.members.table import BALANCER_ROLE
 from rosterd.model import Snapshot
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.state.agent import AgentState
@@ -136,6 +136,6 @@ def _switches_in(stored: Any) -> Switches:  # noqa: ANN401  any JSON value
 
 
 def _other_balancers(snapshot: Snapshot) -> frozenset[str]:
-    role = ROLE.encode()
+    role = BALANCER_ROLE.encode()
     found = (each for each in snapshot.records if each.tags.get(b"role") == role and each.status == b"alive")
     return frozenset(shown_name(each.name) for each in found if each.name != snapshot.agent)

@@ -59,7 +59,7 @@ class ServerUseAnswers:
         use = with_outgoing(with_further(use, workers), outgoing)
         if not use.unhealthy and (failure := await why_pending_check_fails(report, settings, name)):
             use = replace(use, unhealthy=failure, not_back=failure)
-        return server_use_query.answer_of(use)
+        return server_use_query.response_of(use)
 
     async def _workers(self, name: str, services: Sequence[str]) -> tuple[Sequence[WorkerUse], Sequence[OutgoingUse]]:
         """Return how this HAProxy's workers, and those of outgoing containers, use a member's servers and lines."""
@@ -90,7 +90,7 @@ def _refusal(report: Report) -> bytes:
     if not report.not_ready:
         return b""
     if not report.complete and _awaits_swap():
-        return server_use_query.before_swap()
+        return server_use_query.refusal_before_swap()
     return server_use_query.refusal_of("; ".join(report.not_ready))
 
 

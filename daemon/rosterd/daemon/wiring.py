@@ -274,7 +274,7 @@ def _answers(
         maintenance_query.QUERY: maintenance.answer,
         forget_query.QUERY: forget.forget,
         name_query.QUERY: names.answer,
-        forget_query.END_NOTES: forget.end_stored_states,
+        forget_query.END_STORED_STATES: forget.end_stored_states,
     }
 
 

@@ -236,7 +236,7 @@ class DampedMembers:
         """The table that `_names_by_key` describes. It lags behind `_table` while nothing is damped."""
         self._names_by_key: dict[Key, set[str]] = {}
 
-    def follow(self, table: Table) -> None:
+    def update_from(self, table: Table) -> None:
         self._table = table
 
     def until(self, penalties: Penalties, limits: DampingLimits, now: float) -> Mapping[str, float]:

@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Final, NamedTuple
 
-from rosterd.members.table import ROLE
+from rosterd.members.table import BALANCER_ROLE
 from rosterd.members.validation import parse_member
 from rosterd.model import Endpoint, Member, MemberRecord, Snapshot
 from rosterd.model.member import MissingNode
@@ -293,4 +293,4 @@ def _machine_of(record: MemberRecord, now: float) -> Machine | None:
 
 def _rank(machine: Machine) -> tuple[bool, bool, float]:
     """Return a sort key: first the machines that are still awaited, among them balancers, and then the newest."""
-    return machine.is_replaced or machine.is_given_up, machine.role != ROLE, -machine.since
+    return machine.is_replaced or machine.is_given_up, machine.role != BALANCER_ROLE, -machine.since

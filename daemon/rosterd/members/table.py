@@ -174,7 +174,7 @@ def advance(
     return Table(entries, rules, frozenset(unlisted)), tuple(changes)
 
 
-def advance_some(
+def advance_incrementally(
     table: Table, records: Iterable[MemberRecord], now: float, *, served: Container[str], rules: TagRules | None = None
 ) -> tuple[Table, tuple[Change, ...]] | None:
     """Return what `advance` would, given only the records that may have changed; None if it needs all of them.
@@ -325,9 +325,9 @@ def _from_to(before: str | None, after: str | None) -> str:
 
 # --- balancers ---------------------------------------------------------------------------------------------------
 
-ROLE = "balancer"
+BALANCER_ROLE = "balancer"
 
-UNKNOWN = Balancers(Balancer("localhost", IPv4Address("127.0.0.1")), ())
+UNKNOWN_BALANCERS = Balancers(Balancer("localhost", IPv4Address("127.0.0.1")), ())
 """The balancers before the agent has named this one."""
 
 
@@ -341,11 +341,13 @@ def balancers_of(table: Table, own: Address | None) -> Balancers:
     candidates = [
         (entry, entry.subject.address)
         for entry in table.entries.values()
-        if isinstance(entry.subject, Member) and entry.subject.role == ROLE and entry.status not in _LEFT_ITSELF
+        if isinstance(entry.subject, Member)
+        and entry.subject.role == BALANCER_ROLE
+        and entry.status not in _LEFT_ITSELF
     ]
     candidates.sort(key=lambda candidate: _recency(candidate[0]))
     by_node = {entry.node: Balancer(entry.node, address) for entry, address in candidates}  # the last one counts
-    this = next((each for each in by_node.values() if each.address == own), UNKNOWN.this)
+    this = next((each for each in by_node.values() if each.address == own), UNKNOWN_BALANCERS.this)
     others = tuple(each for _, each in sorted(by_node.items()) if each is not this)
     return Balancers(this, others)
 
@@ -359,7 +361,7 @@ def lost_balancers(records: Iterable[MemberRecord]) -> list[MemberRecord]:
 
     Their HAProxy may still serve, with the servers that it had.
     """
-    balancers = [record for record in records if record.tags.get(b"role") == ROLE.encode()]
+    balancers = [record for record in records if record.tags.get(b"role") == BALANCER_ROLE.encode()]
     alive = [record for record in balancers if record.status == b"alive"]
     alive_nodes = {_node(record) for record in alive}
     alive_endpoints = {(record.address, record.port) for record in alive}

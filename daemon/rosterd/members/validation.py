@@ -132,13 +132,13 @@ class TagRules:
 
     def validate_alike(self, other: TagRules, record: MemberRecord) -> bool:
         """Return whether a record is sure to parse the same under both rules."""
-        return self.tagged == other.tagged and not names_a_service(record)
+        return self.tagged == other.tagged and not may_have_service_tags(record)
 
 
 NO_RULES = TagRules()
 
 
-def names_a_service(record: MemberRecord) -> bool:
+def may_have_service_tags(record: MemberRecord) -> bool:
     """Return whether a member may have a tag such as `port.NAME`: only then do the names of services matter.
 
     This runs for every member after an edit of the services, so it only looks for a dot in the names of the tags.

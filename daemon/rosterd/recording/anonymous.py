@@ -20,7 +20,7 @@ from typing import Final
 
 from rosterd.escaping import printable
 from rosterd.hold_reasons import REASONS
-from rosterd.members.table import ROLE
+from rosterd.members.table import BALANCER_ROLE
 from rosterd.members.validation import (
     NAME,
     RESERVED_NAMES,
@@ -48,7 +48,7 @@ _HARMLESS_OF_POLICY: Final = (bool, int, float)
 """Types of values: nearly every key of the policy decides."""
 
 _HARMLESS_FACTS: Final = ("health_score", "agent_answers", "guard_overridden", "knows_answered")
-_HARMLESS_VALUES: Final = frozenset({"", ROLE, "backend"})
+_HARMLESS_VALUES: Final = frozenset({"", BALANCER_ROLE, "backend"})
 _STATES: Final = frozenset(state.value for state in AdminState)
 
 _ADDRESS = r"(?P<address>[0-9a-f.:]+)(?:, which leads to (?P<target>[0-9.]+),)?"

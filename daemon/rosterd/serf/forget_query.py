@@ -3,8 +3,8 @@
 Any member can send it, so it only removes a service that has no members or only dead ones, or a node that is away, with
 its servers and its stored manual states.
 
-`rosterd ready --local` sends `END_NOTES` to one balancer, which then ends only the stored manual states of a node.
-Its payload is that of `server_use_query`.
+`rosterd ready --local` sends `END_STORED_STATES` to one balancer, which then ends only the stored manual states of a
+node. Its payload is that of `server_use_query`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import Final
 
 QUERY: Final = "rosterd-forget"
-END_NOTES: Final = "rosterd-end-notes"
+END_STORED_STATES: Final = "rosterd-end-notes"
 
 # The responses.
 FORGOTTEN: Final = "forgotten"

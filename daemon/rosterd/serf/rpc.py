@@ -17,7 +17,7 @@ from typing import Final
 import serf_rpc
 from rosterd.errors import SerfAuthRefused, SerfError, SerfOutOfStep, SerfRefused, SerfUnreachable
 from rosterd.members.hosts import HostList, with_containers
-from rosterd.members.table import ROLE
+from rosterd.members.table import BALANCER_ROLE
 from rosterd.model import MemberRecord, Snapshot
 from rosterd.model.layered import between_common_ends
 from rosterd.model.member import BlockedUdp
@@ -96,7 +96,7 @@ def _blocked_udp(table: MemberList) -> BlockedUdp | None:
 CALLER_DECIDES: Final = Deadlines(reply_s=math.inf, join_s=math.inf)
 """No deadline of the client's own: one `asyncio.timeout` bounds the connection, the handshake and the call together."""
 
-BALANCERS: Final[Mapping[str, str]] = {"role": ROLE}
+BALANCERS: Final[Mapping[str, str]] = {"role": BALANCER_ROLE}
 """The tag of the members that get a query for balancers."""
 
 

@@ -41,7 +41,7 @@ from rosterd.model.member import ServerUse
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
 from rosterd_node.shared.verdicts import CLOSE, QUERY
 
-__all__ = ["CLOSE", "QUERY", "answer_of", "asked_in", "before_swap", "payload_for", "refusal_of"]
+__all__ = ["CLOSE", "QUERY", "asked_in", "payload_for", "refusal_before_swap", "refusal_of", "response_of"]
 
 MAX_REASON: Final = 200
 """Three reasons of this length in JSON fit into `MAX_PAYLOAD` with the other fields."""
@@ -66,12 +66,12 @@ def asked_in(payload: bytes) -> tuple[str, tuple[str, ...]]:
     return server, tuple(services)
 
 
-def answer_of(use: ServerUse) -> bytes:
+def response_of(use: ServerUse) -> bytes:
     fields = {key: _plain(value) if isinstance(value, str) else value for key, value in asdict(use).items()}
     return json.dumps(fields, separators=(",", ":")).encode()
 
 
-def before_swap() -> bytes:
+def refusal_before_swap() -> bytes:
     """Return the response of a balancer between `rosterd init --prepare` and the swap."""
     return json.dumps({"error": "its HAProxy does not use rosterd's file yet", "prepared": True}).encode()
 

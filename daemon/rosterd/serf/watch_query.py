@@ -65,7 +65,7 @@ def asked_in(payload: bytes) -> tuple[str, Sequence[str]]:
     return watch_id, nodes
 
 
-def answer_of(counted: Counted) -> bytes:
+def response_of(counted: Counted) -> bytes:
     services = {name: each._replace(evidence=round(each.evidence, 2)) for name, each in counted.services.items()}
     response = json.dumps({"count": counted.count_id, "services": services}, separators=(",", ":")).encode()
     if len(response) > MAX_PAYLOAD:

@@ -17,7 +17,7 @@ from rosterd.releases.comparison import Batches
 from rosterd.releases.split import Pairs, Responses
 from rosterd.report import Report
 from rosterd.serf.server_use_query import refusal_of
-from rosterd.serf.watch_query import Counted, Figures, answer_of, asked_in
+from rosterd.serf.watch_query import Counted, Figures, asked_in, response_of
 from rosterd.services.steering import NO_STEERING, Steering
 from rosterd.settings import ServiceSettings
 from rosterd.steering.deploy_watch import Scene, members_in
@@ -112,7 +112,7 @@ class ReleaseWatches:
             else:
                 sides = count.pairs.setdefault(service, Pairs()).sides(count.responses, own, others)
             count.services[service] = count.services.get(service, Batches()).after(*sides)
-        return answer_of(Counted(count.id, {name: _figures(batches) for name, batches in count.services.items()}))
+        return response_of(Counted(count.id, {name: _figures(batches) for name, batches in count.services.items()}))
 
 
 def _figures(batches: Batches) -> Figures:

@@ -9,7 +9,7 @@ import pytest
 
 from rosterd.cli.cluster import AgentAccess, Cluster
 from rosterd.model.member import ServerUse
-from rosterd.serf.server_use_query import answer_of
+from rosterd.serf.server_use_query import response_of
 from rosterd_node.shared.verdicts import Waiter, WaitError
 from testbed.serf_fake import FakeAgent, FakeMember
 
@@ -28,7 +28,7 @@ async def serf() -> AsyncIterator[FakeAgent]:
 def add_balancer(serf: FakeAgent, name: str, answer: ServerUse | bytes, node: str = "", status: str = "alive") -> None:
     tags = {"role": "balancer", "node": node or name}
     serf.members[name] = FakeMember(name, f"127.77.0.{len(serf.members)}", tags=tags, status=status)
-    serf.handlers[name] = lambda _: answer if isinstance(answer, bytes) else answer_of(answer)
+    serf.handlers[name] = lambda _: answer if isinstance(answer, bytes) else response_of(answer)
 
 
 def waiter(serf: FakeAgent, *skipped: str) -> Waiter:
@@ -43,7 +43,7 @@ async def test_requests_are_unknown_without_a_balancer(serf: FakeAgent) -> None:
 async def test_progress_is_shown_once_while_it_stays_the_same(serf: FakeAgent) -> None:
     reasons = iter(["2 in progress", "2 in progress", ""])
     add_balancer(serf, "lb1", IDLE)
-    serf.handlers["lb1"] = lambda _: answer_of(ServerUse(False, 0, next(reasons)))
+    serf.handlers["lb1"] = lambda _: response_of(ServerUse(False, 0, next(reasons)))
     lines: list[str] = []
     await Cluster(AgentAccess(serf.rpc_address, None), lines.append).waiter.idle(["web1"], 60)
     assert lines == ["web1: lb1: 2 in progress"]
@@ -105,7 +105,7 @@ async def test_slow_start_lengthens_the_wait_only_for_a_healthy_node(serf: FakeA
     ramping = ServerUse(True, 0, not_back="slow start is not over", services=1, slow_start_s=600)
     answers = iter([ramping, ServerUse(True, 0, services=1)])
     add_balancer(serf, "lb1", IDLE)
-    serf.handlers["lb1"] = lambda _: answer_of(next(answers))
+    serf.handlers["lb1"] = lambda _: response_of(next(answers))
     await waiter(serf).back(["web1"], 0, 0)
     add_balancer(serf, "lb1", ServerUse(False, 0, "", "down", "down", services=1, slow_start_s=600))
     with pytest.raises(WaitError, match="down"):

@@ -20,7 +20,7 @@ from rosterd.errors import DaemonUnreachable, RollStopped
 from rosterd.model.member import ServerUse
 from rosterd.serf import roll_lock
 from rosterd.serf.node_names import Node
-from rosterd.serf.server_use_query import answer_of
+from rosterd.serf.server_use_query import response_of
 from testbed.serf_fake import FakeAgent, FakeMember
 
 NODES = ("web1", "web2", "web3")
@@ -75,7 +75,9 @@ class Cluster:
 
     def _use(self, payload: bytes) -> bytes:
         is_out = payload.decode().strip() in self.drained
-        return answer_of(ServerUse(not is_out, 0, "" if is_out else "serves", "", "out" if is_out else "", services=1))
+        return response_of(
+            ServerUse(not is_out, 0, "" if is_out else "serves", "", "out" if is_out else "", services=1)
+        )
 
 
 @pytest.fixture

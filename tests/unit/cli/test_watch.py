@@ -15,7 +15,7 @@ from rosterd.releases.comparison import Comparison
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
 from rosterd.serf.node_names import Node
 from rosterd.serf.server_use_query import refusal_of
-from rosterd.serf.watch_query import Counted, Figures, answer_of, asked_in, counted_in, payloads_for
+from rosterd.serf.watch_query import Counted, Figures, asked_in, counted_in, payloads_for, response_of
 
 
 def side_by_side(requests: int, errors: int = 0) -> Comparison:
@@ -68,14 +68,14 @@ def test_query_without_valid_nodes_is_refused(payload: bytes) -> None:
 
 def test_response_is_whole_or_a_reason() -> None:
     figures = Figures(10, 2, 20, 1, 10, -1.25)
-    assert counted_in(answer_of(Counted("c", {"shop": figures}))) == Counted("c", {"shop": figures})
-    assert isinstance(counted_in(answer_of(Counted("c", {f"shop{n}": figures for n in range(99)}))), str)
+    assert counted_in(response_of(Counted("c", {"shop": figures}))) == Counted("c", {"shop": figures})
+    assert isinstance(counted_in(response_of(Counted("c", {f"shop{n}": figures for n in range(99)}))), str)
     for row in [1, 2, 0, 0, 0, 0], [1, 0, 1, 0, 1, float("nan")], [1, 0, 1, 0, 2, 0], [1], None:
         assert isinstance(counted_in(json.dumps({"count": "c", "services": {"shop": row}}).encode()), str)
 
 
 LOST: dict[str, bytes] = {}
-COUNTED = {"lb1": answer_of(Counted("a", {"shop": Figures(0, 0, 0, 0, 0, 0.0, 0, 0)}))}
+COUNTED = {"lb1": response_of(Counted("a", {"shop": Figures(0, 0, 0, 0, 0, 0.0, 0, 0)}))}
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ipaddress import IPv4Address
 
-from rosterd.members.table import EMPTY, UNKNOWN, balancers_of
+from rosterd.members.table import EMPTY, UNKNOWN_BALANCERS, balancers_of
 from rosterd.model import MemberRecord
 from testbed.members import record, table_of
 
@@ -37,4 +37,4 @@ def test_alive_member_is_used_where_several_have_the_name_of_a_balancer() -> Non
 
 
 def test_balancers_are_unknown_before_the_agent_answers() -> None:
-    assert balancers_of(EMPTY, None) == UNKNOWN
+    assert balancers_of(EMPTY, None) == UNKNOWN_BALANCERS

@@ -64,14 +64,14 @@ class History:
 
     def damped_until(self, now: float) -> Mapping[str, float]:
         """Return all damped members. The incremental result must equal the complete one."""
-        self.damped.follow(self.table)
+        self.damped.update_from(self.table)
         found = self.damped.until(self.penalties, self.limits, now)
         assert found == DampedMembers(self.table).until(self.penalties, self.limits, now)
         return found
 
     def strictly_damped_until(self, now: float) -> Mapping[str, float]:
         """Return the members that are damped even if no other would serve."""
-        self.damped.follow(self.table)
+        self.damped.update_from(self.table)
         return self.damped.strictly_until(self.penalties, self.limits, now)
 
 

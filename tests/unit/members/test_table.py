@@ -11,8 +11,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, precondition, rule
 
-from rosterd.members.table import EMPTY, Table, advance, advance_some, describe_update, inherit
-from rosterd.members.validation import TagRules, names_a_service
+from rosterd.members.table import EMPTY, Table, advance, advance_incrementally, describe_update, inherit
+from rosterd.members.validation import TagRules, may_have_service_tags
 from rosterd.model import Change, Entry, Member, MemberRecord, Quarantined, Status, Transition
 from rosterd.settings import ServiceSettings
 from testbed.members import EVERY_NAME, STATUSES, clusters, hostile_records, record, table_of
@@ -50,7 +50,9 @@ def test_table_from_changed_records_equals_the_complete_one(
         before = table
         table, changes = advance(before, reply, now, served=served)
         if last.keys() <= records.keys():
-            some = advance_some(before, [each for each in reply if last.get(each.name) != each], now, served=served)
+            some = advance_incrementally(
+                before, [each for each in reply if last.get(each.name) != each], now, served=served
+            )
             assert some in (None, (table, changes))
             assert some is None or some[0].unlisted == table.unlisted
             stay = before.unlisted <= served and before.unlisted.isdisjoint(each.name.decode() for each in reply)
@@ -479,7 +481,9 @@ def test_tag_for_a_new_service_counts_without_a_look_at_the_other_members():
     records = [record("web-1", **{"port.shop": "81"}), record("web-2")]
     services = [ServiceSettings(name="shop")]
     before, _ = advance(EMPTY, records, 0.0, served=())
-    some = advance_some(before, filter(names_a_service, records), 1.0, served=(), rules=TagRules.of(services))
+    some = advance_incrementally(
+        before, filter(may_have_service_tags, records), 1.0, served=(), rules=TagRules.of(services)
+    )
     assert some == advance(before, records, 1.0, served=(), services=services)
     assert some[0].rules == TagRules.of(services)
     assert some[0].entries["web-1"].subject.service_tags["shop"].port == 81

@@ -14,12 +14,12 @@ GOOD = Verdict(serves=True, checked_s=3.0, services=1)
 def test_answer_of_the_daemon_is_read_whole() -> None:
     fields = {"serves": True, "sessions": 2, "not_idle": "a", "unhealthy": "b", "not_back": "c", "checked_s": 3.5}
     fields |= {"services": 4, "slow_start_s": 120.0}
-    assert verdict_in(server_use_query.answer_of(ServerUse(**fields)).decode()) == Verdict(**fields)
+    assert verdict_in(server_use_query.response_of(ServerUse(**fields)).decode()) == Verdict(**fields)
     assert QUERY == server_use_query.QUERY
 
 
 def test_only_a_balancer_before_its_swap_is_prepared() -> None:
-    assert verdict_in(server_use_query.before_swap()).is_prepared
+    assert verdict_in(server_use_query.refusal_before_swap()).is_prepared
     assert not verdict_in(server_use_query.refusal_of("it is starting")).is_prepared
 
 

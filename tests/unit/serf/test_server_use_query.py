@@ -9,7 +9,7 @@ from rosterd.cli.cluster import ANSWER_WITHIN_S
 from rosterd.model.member import ServerUse
 from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
 from rosterd.serf.responder import MAX_PAUSE_S, MAX_TIME_SHARE, ResponseBudget
-from rosterd.serf.server_use_query import answer_of, asked_in, payload_for, refusal_of
+from rosterd.serf.server_use_query import asked_in, payload_for, refusal_of, response_of
 from rosterd_node.shared.verdicts import Verdict, verdict_in
 
 
@@ -28,12 +28,12 @@ def test_query_without_a_valid_server_is_refused(payload: bytes) -> None:
     "use", [ServerUse(serves=True, sessions=0), ServerUse(False, 7, "a", '"b"', "c\\", 3.5, 2, 120)]
 )
 def test_answer_is_parsed_as_it_was_written(use: ServerUse) -> None:
-    assert verdict_in(answer_of(use)) == Verdict(**asdict(use))
+    assert verdict_in(response_of(use)) == Verdict(**asdict(use))
 
 
 @pytest.mark.parametrize("reason", ["x" * 999, '"\\' * 999, "\x1b\ud800\u20ac" * 999])
 def test_reasons_are_printable_and_fit_into_an_answer(reason: str) -> None:
-    answer = answer_of(ServerUse(False, 10**9, reason, reason, reason, 123456.789, 10**4, 123456.789))
+    answer = response_of(ServerUse(False, 10**9, reason, reason, reason, 123456.789, 10**4, 123456.789))
     assert len(answer) <= MAX_PAYLOAD
     assert not verdict_in(answer).unknown
     for refusal in (refusal_of(reason), json.dumps({"error": reason}).encode()):

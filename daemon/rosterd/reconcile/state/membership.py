@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from rosterd.escaping import shown_name
 from rosterd.members.flap_damping import DampedMembers, DampingLimits, Penalties, Service, updated_penalties
-from rosterd.members.table import EMPTY, ROLE, Table, advance, advance_some, inherit
-from rosterd.members.validation import NO_RULES, TaggedService, TagRules, names_a_service
+from rosterd.members.table import BALANCER_ROLE, EMPTY, Table, advance, advance_incrementally, inherit
+from rosterd.members.validation import NO_RULES, TaggedService, TagRules, may_have_service_tags
 from rosterd.model import (
     Address,
     Change,
@@ -96,8 +96,8 @@ class Membership:
         before, some = self.table, self._changed_records(snapshot)
         following = None
         if some is not None and rules.tagged == before.rules.tagged:
-            named = () if rules == before.rules else filter(names_a_service, snapshot.records)
-            following = advance_some(
+            named = () if rules == before.rules else filter(may_have_service_tags, snapshot.records)
+            following = advance_incrementally(
                 before, {each.name: each for each in (*some, *named)}.values(), now, served=served, rules=rules
             )
         table, changes = following or advance(before, snapshot.records, now, served=served, services=services)
@@ -116,7 +116,7 @@ class Membership:
 
     @property
     def _damped_members(self) -> DampedMembers:
-        self._damped.follow(self.table)
+        self._damped.update_from(self.table)
         return self._damped
 
     def set_template_servers(self, keys: Iterable[ServerKey]) -> None:
@@ -151,4 +151,4 @@ class Membership:
 
 
 def _is_balancer(entry: Entry) -> bool:
-    return isinstance(entry.subject, Member) and entry.subject.role == ROLE
+    return isinstance(entry.subject, Member) and entry.subject.role == BALANCER_ROLE
