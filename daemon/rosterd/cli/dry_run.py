@@ -85,7 +85,7 @@ from rosterd.reconcile.decide.catalog import declared_once
 from rosterd.reconcile.decide.claims_file import ClaimsFile
 from rosterd.reconcile.plan.diff import PlanningContext
 from rosterd.reconcile.plan.planner import PlannerInput, next_plan
-from rosterd.reconcile.plan.running_config import template_servers_of, text_on_disk
+from rosterd.reconcile.plan.running_config import find_config, template_servers_of
 from rosterd.services.blocks import DeclaredService
 from rosterd.services.claims import Claims
 from rosterd.services.liveness import only_connecting
@@ -269,7 +269,7 @@ async def _plan(
     running = await observe(socket, OBSERVE_WITH_SESSIONS)
     if not view.served:
         view = replace(view, served=inherited_lines(running, revision.services, revision.template_servers))
-        view = replace(view, overrides=_manual_states(view.served))
+        view = replace(view, manual_states=_manual_states(view.served))
     view = replace(view, answering=answers_in(running))
     revision = revision.steered(_steering(revision, running, status))
     backends = with_away(*_decided(revision, table, view, status))
@@ -278,8 +278,10 @@ async def _plan(
     situation = _situation(revision, desired, running, status)
     planned = _planned(situation, status)
     refused = await _refusal(loaded, desired, revision.template.source) if isinstance(planned.plan, Reload) else ""
-    is_known = situation.text.contents is not None
-    diff = unified_diff(situation.text.text.splitlines(), desired.text.splitlines(), "running", "new", lineterm="")
+    is_known = situation.running_config.contents is not None
+    diff = unified_diff(
+        situation.running_config.text.splitlines(), desired.text.splitlines(), "running", "new", lineterm=""
+    )
     certificates = await certificate_changes(loaded, socket)
     diff = diff if is_known and isinstance(planned.plan, Reload) else iter(())
     answer = dry_run_answer(planned, refused, diff, certificates)
@@ -404,8 +406,8 @@ def _situation(revision: ConfigRevision, desired: Desired, running: Running, sta
         cookies=revision.cookies,
         facts=revision.facts,
         running=running,
-        text=text_on_disk(texts, running, template_servers_of(desired, running, revision)),
-        seen=PlanningContext(_NOW, departed=departed),
+        running_config=find_config(texts, running, template_servers_of(desired, running, revision)),
+        context=PlanningContext(_NOW, departed=departed),
         on_trial=running.structure != "" and not is_of_revision(desired.structure, running.structure),
         left=frozenset(Reason(ReasonKind(row["kind"]), row["detail"]) for row in left),
     )
@@ -417,7 +419,7 @@ def _planned(situation: PlannerInput, status: schema.Status) -> Planned:
     planned = next_plan(situation)
     actions = planned.plan.actions if isinstance(planned.plan, Runtime | Reload) else ()
     refused = {action: errors[lines] for action in actions if (lines := tuple(lines_of(action))) in errors}
-    return next_plan(replace(situation, seen=replace(situation.seen, refused=refused))) if refused else planned
+    return next_plan(replace(situation, context=replace(situation.context, refused=refused))) if refused else planned
 
 
 async def _refusal(loaded: Settings, desired: Desired, template: str) -> str:
@@ -544,7 +546,7 @@ def _enabled(status: schema.Status) -> Iterator[ServerKey]:
 
 
 def _view(lines: ServersByBackend) -> PolicyInput:
-    return PolicyInput(served=lines, answering={}, health_score=0, overrides=_manual_states(lines))
+    return PolicyInput(served=lines, answering={}, health_score=0, manual_states=_manual_states(lines))
 
 
 def _manual_states(lines: ServersByBackend) -> Mapping[ServerKey, AdminState]:

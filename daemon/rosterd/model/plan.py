@@ -282,12 +282,12 @@ def acts(plan: Plan | None) -> bool:
 class Planned:
     """A plan, which is None while it is unknown what HAProxy runs.
 
-    `left` are differences that the plan does not remove, and `futile` those of them that survived a reload. `lines` is
-    the diff of the configurations. `meanwhile` is the step by the last good revision while a reload waits.
+    `left` are differences that the plan does not remove, and `ineffective` those of them that survived a reload.
+    `lines` is the diff of the configurations. `meanwhile` is the step by the last good revision while a reload waits.
     """
 
     plan: Plan | None
     left: tuple[Reason, ...] = ()
-    futile: tuple[Reason, ...] = ()
+    ineffective: tuple[Reason, ...] = ()
     lines: tuple[LineChange, ...] = ()
     meanwhile: Plan = field(default_factory=Nothing)

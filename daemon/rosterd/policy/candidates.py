@@ -162,9 +162,9 @@ class Candidate:
         return self.hold.why if self.hold else ""
 
     @property
-    def is_spare(self) -> bool:
+    def is_last_resort(self) -> bool:
         """True if the server stays only while `rules.Minimum` needs it."""
-        return self.hold is not None and self.hold.is_spare
+        return self.hold is not None and self.hold.is_last_resort
 
 
 def matching_members(entries: Mapping[str, Entry], matching: Matching[ServiceSettings]) -> Mapping[str, Sequence[str]]:

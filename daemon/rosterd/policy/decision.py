@@ -84,9 +84,9 @@ class Decision:
         return {backend.service: InUse.of(backend.servers) for backend in self.backends}
 
     @cached_property
-    def loose_holds(self) -> tuple[Held, ...]:
+    def last_resort_holds(self) -> tuple[Held, ...]:
         """The holds that last only while too few other servers serve."""
-        return tuple(hold for hold in self.held if hold.is_spare or hold.why == DRAINED)
+        return tuple(hold for hold in self.held if hold.is_last_resort or hold.why == DRAINED)
 
     def servers_of(self, service: str, member: str) -> list[Server]:
         """Return a member's servers in a service."""
@@ -97,11 +97,11 @@ class Decision:
     def _by_service(self) -> Mapping[str, Backend]:
         return {backend.service: backend for backend in self.backends}
 
-    def following(self, past: Decision, taken: Mapping[str, InUse]) -> Decision:
+    def with_caches_from(self, past: Decision, taken: Mapping[str, InUse]) -> Decision:
         """Fill the caches from the past decision, since computing them would visit all servers."""
         vars(self)["taken"] = taken
         if self.held is past.held:
-            vars(self).update(holds=past.holds, loose_holds=past.loose_holds)
+            vars(self).update(holds=past.holds, last_resort_holds=past.last_resort_holds)
         if self.exclusions is past.exclusions:
             vars(self).update(excluded=past.excluded, left_out=past.left_out)
         return self

@@ -1,7 +1,7 @@
 """Why a member that matches a service is not served: one type, and the table of its kinds.
 
-A new rule needs a `Kind` here and a step in `rules.py` that returns exclusions of that kind. The log, the status, the
-page, the metrics, `rosterd explain`, the dry run and the recordings then show it without further code.
+A new rule needs an `ExclusionKind` here and a step in `rules.py` that returns exclusions of that kind. The log, the
+status, the page, the metrics, `rosterd explain`, the dry run and the recordings then show it without further code.
 A new kind also needs a line in docs/guide/troubleshooting.md.
 
 An exclusion is not subject to `min_servers`: it takes out even the last server of a service.
@@ -40,7 +40,7 @@ GAUGES: Final = {
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Kind:
+class ExclusionKind:
     """A rule that excludes members. `stage`, `setting` and `remedy` are what `rosterd explain` shows for it."""
 
     stage: str
@@ -49,26 +49,28 @@ class Kind:
     category: Category = Category.BARRED
 
 
-OUTSIDE_NETWORKS: Final = Kind(
+OUTSIDE_NETWORKS: Final = ExclusionKind(
     stage="address", setting="policy.networks", remedy="if the node is yours, add its network to policy.networks"
 )
-LOCAL_PORT: Final = Kind(
+LOCAL_PORT: Final = ExclusionKind(
     stage="address", setting="policy.own_ports", remedy="if the application is yours, add its port to policy.own_ports"
 )
-OWN_LISTENER: Final = Kind(stage="address", remedy="set the node's `port` tag to the port of its application")
-NAME_IN_TEMPLATE: Final = Kind(stage="address", remedy="")  # the reason includes the remedy
-TRACKS_ABSENT: Final = Kind(stage="address", remedy="make the node serve in the tracked service, or remove `track`")
-DECLARATION_REFUSED: Final = Kind(stage="declaration", setting="declared.hosts", remedy="")
-FLAPPING: Final = Kind(
+OWN_LISTENER: Final = ExclusionKind(stage="address", remedy="set the node's `port` tag to the port of its application")
+NAME_IN_TEMPLATE: Final = ExclusionKind(stage="address", remedy="")  # the reason includes the remedy
+TRACKS_ABSENT: Final = ExclusionKind(
+    stage="address", remedy="make the node serve in the tracked service, or remove `track`"
+)
+DECLARATION_REFUSED: Final = ExclusionKind(stage="declaration", setting="declared.hosts", remedy="")
+FLAPPING: Final = ExclusionKind(
     category=Category.DAMPED,
     stage="damping",
     setting="policy.flap_limit",
     remedy="find out why its agent keeps joining and leaving, or why its tags keep changing",
 )
-ENDPOINT_CONFLICT: Final = Kind(
+ENDPOINT_CONFLICT: Final = ExclusionKind(
     category=Category.DISPLACED, stage="endpoint", remedy="give one of the two another port with the `port` tag"
 )
-SERVICE_FULL: Final = Kind(
+SERVICE_FULL: Final = ExclusionKind(
     category=Category.FULL, stage="room", setting="services.max_servers", remedy="raise services.max_servers"
 )
 
@@ -77,7 +79,7 @@ SERVICE_FULL: Final = Kind(
 class Exclusion:
     """A member that a rule keeps out of a service. A flapping member may keep its previous server line meanwhile."""
 
-    kind: Kind
+    kind: ExclusionKind
     service: str
     name: str
     reason: str

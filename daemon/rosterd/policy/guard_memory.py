@@ -24,7 +24,7 @@ class GuardMemory:
         """The servers that were down when HAProxy last had them, and that the last good decision still has."""
         self._is_cut_off = False
 
-    def see_checks(
+    def record_checks(
         self, down: Mapping[ServerKey, None], now: float, is_missing: Callable[[ServerKey], bool] = lambda _: False
     ) -> None:
         """Note since when each server is down. Unknown health is a break, as after a restart of HAProxy.
@@ -55,7 +55,7 @@ class GuardMemory:
         if all((service, name) in self._down and not _is_alive(name, table) for name in servers):
             self.forgotten |= {(service, name) for name in servers}
 
-    def follow(self, before: Decision, decision: Decision, table: Table) -> None:
+    def record_decision(self, before: Decision, decision: Decision, table: Table) -> None:
         """Take a decision that has replaced the one `before`."""
         self._is_cut_off = bool(decision.guard) and not decision.trusts_checks
         self.written_off = self.written_off_after(before, decision, table)
@@ -85,7 +85,7 @@ class GuardMemory:
 
 def _needs_guard(hold: Held, decision: Decision, table: Table) -> bool:
     has_manual_state = decision.lines[hold.service][hold.name].is_by_hand
-    return not (hold.is_spare or has_manual_state) and _is_away(hold.name, table)
+    return not (hold.is_last_resort or has_manual_state) and _is_away(hold.name, table)
 
 
 def _held_servers_of(

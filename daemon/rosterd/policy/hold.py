@@ -65,7 +65,7 @@ class Held:
     guarded_until: float | None = None
 
     @property
-    def is_spare(self) -> bool:
+    def is_last_resort(self) -> bool:
         """True if the server stays only because too few others serve."""
         return self.why in (OVERDUE, LEFT)
 
@@ -150,7 +150,7 @@ def end_of(hold: Held, limits: PolicySettings, *, answers: bool, guarded: bool =
         return hold.guarded_until
     if hold.why == QUARANTINED:
         return hold.since + limits.quarantine_hold_s
-    if hold.is_spare or hold.why == DRAINED:
+    if hold.is_last_resort or hold.why == DRAINED:
         return None
     return hold.since + (limits.max_hold_s if answers and limits.stable_addresses else limits.hold_s)
 
@@ -184,7 +184,7 @@ def isolation(
     if any(away.values()) and not view.agent_answers:
         return "the local agent does not answer"
     keys = ((service, name) for service in lost for name in lost[service])
-    if any(away.values()) and all(key in view.overrides or key in view.long_out for key in keys):
+    if any(away.values()) and all(key in view.manual_states or key in view.long_out for key in keys):
         return ""
     written_off = Counter(service for service, _ in view.written_off)
     for service in view.served if written_off else away:

@@ -95,7 +95,7 @@ def decide_changes(
         guard_overridden="" if guarded else reason,
         trusts_checks=trusts,
         review_at=_review_at(past.decision, held, exclusions, limits, now),
-    ).following(past.decision, taken)
+    ).with_caches_from(past.decision, taken)
 
 
 def _edited_services(old: Ports, new: Ports) -> list[ServiceSettings] | None:
@@ -153,7 +153,7 @@ def _with_held(concerned: Mapping[str, set[str]], decision: Decision) -> Mapping
 def _special(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
     """Yield the servers that each decision examines again: spare, excluded, unreachable, or set by an operator."""
     decision = past.decision
-    yield from ((hold.service, hold.name) for hold in decision.loose_holds)
+    yield from ((hold.service, hold.name) for hold in decision.last_resort_holds)
     for category, exclusions in decision.excluded.items():
         for each in (
             () if category is Category.FULL else exclusions
@@ -163,8 +163,8 @@ def _special(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
                 yield each.service, each.by
     for service, full in decision.left_out.items():  # a server that has just lost its room may be no candidate now
         yield from ((service, name) for name in past.view.served.get(service, ()) if name in full)
-    yield from past.view.overrides
-    yield from view.overrides
+    yield from past.view.manual_states
+    yield from view.manual_states
     yield from past.view.enabled
     yield from view.enabled
     yield from view.forgotten

@@ -143,7 +143,7 @@ class PolicyInput:
     - `unreachable`: each held (service, server) without a check to which the daemon cannot connect.
     - `health_score`: the local agent's, 0 (healthy) to 7.
     - `agent_answers`: whether the local agent answers at present.
-    - `overrides`: the state that an operator set for a (service, server) on HAProxy.
+    - `manual_states`: the state that an operator set for a (service, server) on HAProxy.
     - `long_out`: each (service, server) that has been held for `max_hold_s`, and that is out of the traffic without a
       manual state; see `is_kept_out`.
     - `away`: the lines that may stay for members that are away with a manual state, oldest first.
@@ -171,7 +171,7 @@ class PolicyInput:
     health_score: int
     unreachable: frozenset[ServerKey] = frozenset()
     agent_answers: bool = True
-    overrides: Mapping[ServerKey, AdminState] = field(default_factory=dict)
+    manual_states: Mapping[ServerKey, AdminState] = field(default_factory=dict)
     long_out: frozenset[ServerKey] = frozenset()
     away: Mapping[ServerKey, Server] = field(default_factory=dict)
     enabled: Mapping[ServerKey, float] = field(default_factory=dict)

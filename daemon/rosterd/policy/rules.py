@@ -27,7 +27,7 @@ from rosterd.policy.exclusions import (
     OUTSIDE_NETWORKS,
     OWN_LISTENER,
     Exclusion,
-    Kind,
+    ExclusionKind,
 )
 from rosterd.policy.hold import LEFT, OVERDUE, Held, HoldRules
 from rosterd.policy.inputs import EndpointUses, Own, PolicyInput
@@ -61,7 +61,9 @@ def admitted(
             outside.append(each)
     keys = [(service, each.server.name) for each in inside if each.server.weight > 0]
     ends = view.damped_until
-    if not others.may_answer and not any(view.answering.get(key, True) and key not in view.overrides for key in keys):
+    if not others.may_answer and not any(
+        view.answering.get(key, True) and key not in view.manual_states for key in keys
+    ):
         ends = {**view.damped_until, **view.strictly_damped_until}
         inside += (each for each in outside if member_of(each.server.name) not in view.strictly_damped_until)
     lines = {each.server.name: each.server for each in inside}
@@ -87,7 +89,7 @@ def _kept(server: Server, line: Server | None) -> Server | None:
 
 
 def split_barred(
-    service: str, wanted: Iterable[Candidate], check: Callable[[Server], tuple[Kind, str] | None]
+    service: str, wanted: Iterable[Candidate], check: Callable[[Server], tuple[ExclusionKind, str] | None]
 ) -> tuple[list[Candidate], list[Exclusion]]:
     """Apply a rule that looks at one server at a time; `check` returns kind and reason if it excludes the server."""
     allowed: list[Candidate] = []
@@ -133,7 +135,7 @@ class AddressRules:
             ),
         )
 
-    def check(self, server: Server) -> tuple[Kind, str] | None:
+    def check(self, server: Server) -> tuple[ExclusionKind, str] | None:
         """Return why this server may not be served under its name or at its address; None if it may."""
         if server.name in self.names_of_template:
             remedy = "rename one of the two, or delete its line"
@@ -155,7 +157,7 @@ class AddressRules:
         record = self.entries[member_of(server.name)].record
         return server.port in self.allowed_ports or (server.port in HOST_PORTS and (not record or record.is_listed))
 
-    def _check_network(self, address: Address, target: Address) -> tuple[Kind, str] | None:
+    def _check_network(self, address: Address, target: Address) -> tuple[ExclusionKind, str] | None:
         if not self.networks:
             if target.is_loopback:
                 return OUTSIDE_NETWORKS, f"address {_shown(address)} is loopback, which policy.networks does not name"
@@ -215,7 +217,7 @@ def one_per_endpoint(
         # A server without traffic displaces none with traffic. The first server of a place keeps it while it drains,
         # so that its address does not serve again under another name, unless an earlier server of the place is back.
         yields = server.weight == 0 and not (holds_it and earlier == 0 and _endpoint(server) not in returning)
-        return candidate.is_spare, yields, candidate.hold is not None, earlier, not holds_it, server.name
+        return candidate.is_last_resort, yields, candidate.hold is not None, earlier, not holds_it, server.name
 
     owners: dict[tuple[Address, int], str] = {}
     winners: list[Candidate] = []
@@ -225,7 +227,7 @@ def one_per_endpoint(
         owner = owners.setdefault(_endpoint(candidate.server), name)
         if owner == name:
             winners.append(candidate)
-        elif not candidate.is_spare:
+        elif not candidate.is_last_resort:
             losers.append(Exclusion.conflict(service, name, owner))
     return sorted(winners, key=_name), losers
 
@@ -355,14 +357,14 @@ class Minimum:
     view: PolicyInput
     others: OtherServers = NO_OTHERS
 
-    def without_unneeded_spares(self, candidates: Sequence[Candidate]) -> list[Candidate]:
+    def without_unneeded_last_resorts(self, candidates: Sequence[Candidate]) -> list[Candidate]:
         """Return the candidates without the spares that the service does not need; the last drained keeps traffic."""
         candidates = self._with_last_drained(candidates)
-        needed = self._needed([each for each in candidates if each.is_spare], candidates)
-        return [each for each in candidates if not each.is_spare or each.server.name in needed]
+        needed = self._needed([each for each in candidates if each.is_last_resort], candidates)
+        return [each for each in candidates if not each.is_last_resort or each.server.name in needed]
 
     def _with_last_drained(self, candidates: Sequence[Candidate]) -> Sequence[Candidate]:
-        wanted = (each for each in candidates if not each.is_spare and self._takes_traffic(each))
+        wanted = (each for each in candidates if not each.is_last_resort and self._takes_traffic(each))
         if self.min_servers == 0 or self.others.answering or any(self._is_healthy(each) for each in wanted):
             return candidates
         drained = [each for each in candidates if each.as_last and self._is_automatic(each)]
@@ -382,7 +384,7 @@ class Minimum:
 
     def _needed(self, spares: Sequence[Candidate], candidates: Sequence[Candidate]) -> set[str]:
         spares = [each for each in spares if self._takes_traffic(each)]
-        wanted = [each for each in candidates if not each.is_spare and self._takes_traffic(each)]
+        wanted = [each for each in candidates if not each.is_last_resort and self._takes_traffic(each)]
         answering = self.others.answering + sum(1 for each in wanted if self._is_healthy(each))
         overdue = self._needed_overdue([each for each in spares if each.why == OVERDUE], wanted, answering)
         wanted += overdue
@@ -414,7 +416,7 @@ class Minimum:
 
     def _is_automatic(self, candidate: Candidate) -> bool:
         """Return whether the server has no manual state."""
-        return (self.service, candidate.server.name) not in self.view.overrides
+        return (self.service, candidate.server.name) not in self.view.manual_states
 
     def _is_healthy(self, candidate: Candidate) -> bool:
         return self._health(candidate) is True
@@ -519,13 +521,13 @@ class Rules:
         found = candidates(names, self.table.entries, service, holding, self.ports)
         wanted, replaced = without_replaced(service, found, self.table, self.ports)
         allowed, barred = split_barred(name, wanted, AddressRules.of(name, view, self.limits, self.table).check)
-        spares = [each for each in allowed if each.is_spare]
-        inside, damped = admitted(name, [each for each in allowed if not each.is_spare], served, view, others)
+        spares = [each for each in allowed if each.is_last_resort]
+        inside, damped = admitted(name, [each for each in allowed if not each.is_last_resort], served, view, others)
         rivals, displaced = one_per_endpoint(name, [*inside, *spares], served, view.history, others)
         static = sum(view.answering.get((name, static_name(each)), False) for each in service.static_servers)
         min_servers, of_canary = self.minimum_of(service)
         beside = replace(others, answering=others.answering + static + of_canary) if static or of_canary else others
-        needed = Minimum(name, min_servers, view, beside).without_unneeded_spares(rivals)
+        needed = Minimum(name, min_servers, view, beside).without_unneeded_last_resorts(rivals)
         winners, full = Maximum(name, service.max_servers, served, self.table.entries, view, others).limited(needed)
         of_template = view.template_servers.get(name, {}).values()
         reserved = frozenset(number for number in of_template if number is not None)
@@ -534,7 +536,7 @@ class Rules:
             servers = (_drain_as_maint(each) for each in servers)
         numbered = with_ids(servers, served, reserved, others, on_ring=service.sticky == "source")
         return ServiceDecision(
-            servers=tuple(_with_manual_states(name, numbered, view.overrides)),
+            servers=tuple(_with_manual_states(name, numbered, view.manual_states)),
             held=tuple(winner.hold for winner in winners if winner.hold is not None),
             exclusions=(*replaced, *barred, *damped, *displaced, *full),
         )
@@ -563,7 +565,9 @@ class Rules:
         if entry is None or entry.status is not Status.ALIVE or not isinstance(entry.subject, Member):
             return False
         is_ready = entry.subject.tags_for(service).state is AdminState.READY
-        return is_ready and self.view.served[service][name].weight > 0 and (service, name) not in self.view.overrides
+        return (
+            is_ready and self.view.served[service][name].weight > 0 and (service, name) not in self.view.manual_states
+        )
 
 
 def _drain_as_maint(server: Server) -> Server:
@@ -572,9 +576,9 @@ def _drain_as_maint(server: Server) -> Server:
 
 
 def _with_manual_states(
-    service: str, servers: Iterable[Server], overrides: Mapping[ServerKey, AdminState]
+    service: str, servers: Iterable[Server], manual_states: Mapping[ServerKey, AdminState]
 ) -> Iterator[Server]:
     """Apply the states that an operator set on HAProxy; a state from the tags takes precedence."""
     for server in servers:
-        state = overrides.get((service, server.name), AdminState.READY) if server.weight else server.state
+        state = manual_states.get((service, server.name), AdminState.READY) if server.weight else server.state
         yield server if server.state is state else replace(server, state=state)

@@ -26,7 +26,7 @@ from tests.support.explained import EMPTY, LIMITS, NODES, report
 WEB = record("web-1")
 DOWN = {"up": False, "check_failure": CheckFailure.REFUSED}
 UNHEALTHY = {"registrar.health": "unhealthy"}
-MANUAL = PolicyInput(served={}, answering={}, health_score=0, overrides={("nodes", "web-1"): AdminState.MAINT})
+MANUAL = PolicyInput(served={}, answering={}, health_score=0, manual_states={("nodes", "web-1"): AdminState.MAINT})
 FLAPS = PolicyInput(served={}, answering={}, health_score=0, damped_until={"web-1": 140.0})
 OTHERS = record("a", "10.0.0.8"), record("b", "10.0.0.9")
 

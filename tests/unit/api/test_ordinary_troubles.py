@@ -137,7 +137,7 @@ def test_hold_is_explained_by_what_keeps_the_server(health_score):
 
 
 def test_outage_names_the_manual_states():
-    found = report(RANGE, view=replace(EMPTY, overrides=dict.fromkeys(KEYS, AdminState.MAINT)))
+    found = report(RANGE, view=replace(EMPTY, manual_states=dict.fromkeys(KEYS, AdminState.MAINT)))
     outage = problems(found)["not serving"]
     assert ("web1:3001-3002" in outage, "healthy" in outage) == (True, False)
     assert all("`rosterd ready --local web1`" in text for text in (outage, reason(found)))

@@ -151,7 +151,7 @@ async def test_in_process_renderer_of_the_tests_returns_the_same_texts(renderer:
     for request in change, change:
         found = await renderer.separated(blueprint, *request)
         assert (found, found.lines) == (await in_process.separated(blueprint, *request), "server web-1\n")
-    aside = outcome.detour_variables()
+    aside = outcome.temporary_variables()
     assert await in_process.configuration(blueprint, aside) == await renderer.configuration(blueprint, aside)
 
 

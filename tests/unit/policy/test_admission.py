@@ -110,7 +110,7 @@ class TestFlapping:
             served=lines,
             answering={},
             health_score=0,
-            overrides={("nodes", "web-2"): AdminState.DRAIN},
+            manual_states={("nodes", "web-2"): AdminState.DRAIN},
             damped_until={"web-1": 50.0},
         )
         assert names(decide(table_of(web(1), web(2)), (NODES,), view, LIMITS, 1)) == ["web-1", "web-2"]

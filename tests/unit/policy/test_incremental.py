@@ -62,7 +62,7 @@ class Balancer:
         }
         self.answered |= {key for key, answers in answering.items() if answers}
         self.history = self.history.after(self.view.served, served, LIMITS.max_hold_s, self.now)
-        self.guard.see_checks({key: None for key, answers in answering.items() if not answers}, self.now)
+        self.guard.record_checks({key: None for key, answers in answering.items() if not answers}, self.now)
         following = replace(
             self.view,
             served=served,
@@ -81,10 +81,10 @@ class Balancer:
             if by_change is not None:
                 assert by_change == decision
                 assert (by_change.taken, by_change.holds) == (decision.taken, decision.holds)
-                assert by_change.loose_holds == decision.loose_holds
+                assert by_change.last_resort_holds == decision.last_resort_holds
                 self.by_change += 1
                 decision = by_change
-            self.guard.follow(self.decision, decision, table)
+            self.guard.record_decision(self.decision, decision, table)
         self.table, self.view, self.decision, self.ports = table, following, decision, ports
         return decision
 
@@ -130,7 +130,7 @@ def random_event(rng: Random) -> Event:
             forgotten=[frozenset(("nodes", name) for name in names(1))],
             unreachable=[frozenset(("nodes", name) for name in names(2))],
             long_out=[frozenset(("nodes", name) for name in names(4))],
-            overrides=[{(rng.choice(services), name): rng.choice(states) for name in names(2)}],
+            manual_states=[{(rng.choice(services), name): rng.choice(states) for name in names(2)}],
             damped_until=[{name: rng.choice([5.0, 1e6]) for name in names(2)}],
             strictly_damped_until=[{name: rng.choice([5.0, 1e6]) for name in names(2)}],
         ),
@@ -281,7 +281,7 @@ def test_changes_beside_held_servers_need_no_complete_decision() -> None:
     """Among thousands of members, some always have failed, flap, or have invalid tags."""
     others = web(3, "failed"), web(4, weight="heavy"), record("local", "127.0.0.1")
     balancer = settled(*(web(number) for number in range(1, 5)))
-    view: dict[str, object] = {"damped_until": {"web-2": 99.0}, "overrides": {("nodes", "web-2"): AdminState.DRAIN}}
+    view: dict[str, object] = {"damped_until": {"web-2": 99.0}, "manual_states": {("nodes", "web-2"): AdminState.DRAIN}}
     balancer.step(web(1), web(2), *others, view=view)
     assert balancer.step(web(1, weight="7"), web(2), *others).held
     assert balancer.by_change == 2
@@ -317,7 +317,7 @@ def test_other_servers_of_the_template_need_a_complete_decision(view: str) -> No
 
 def test_manual_state_stays_when_the_tags_change() -> None:
     balancer = settled(web(1), web(2))
-    view: dict[str, object] = {"overrides": {("nodes", "web-2"): AdminState.DRAIN}}
+    view: dict[str, object] = {"manual_states": {("nodes", "web-2"): AdminState.DRAIN}}
     for _ in range(2):
         balancer.step(web(1), web(2), view=view)
     assert balancer.step(web(1), web(2, weight="7")).lines["nodes"]["web-2"].state is AdminState.DRAIN

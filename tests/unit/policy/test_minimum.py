@@ -57,7 +57,7 @@ class TestOverdue:
         table = table_of(web(1, "failed"), web(2))
         for out, serving in (("web-2", ["web-1", "web-2"]), ("web-1", ["web-2"])):
             view = PolicyInput(
-                served=served, answering=answering, health_score=0, overrides={("nodes", out): AdminState.MAINT}
+                served=served, answering=answering, health_score=0, manual_states={("nodes", out): AdminState.MAINT}
             )
             assert names(decide(table, (ServiceSettings(name="nodes"),), view, LIMITS, LONGEST)) == serving
 
@@ -266,7 +266,7 @@ class TestDrained:
         """It had no traffic to keep."""
         lines = decide(table_of(web(1)), (ServiceSettings(name="nodes"),), VIEW, LIMITS, 0).lines
         by_hand = {("nodes", "web-1"): AdminState.MAINT}
-        view = PolicyInput(served=lines, answering={}, health_score=0, overrides=by_hand)
+        view = PolicyInput(served=lines, answering={}, health_score=0, manual_states=by_hand)
         decision = decide(table_of(web(1, state="drain")), (ServiceSettings(name="nodes"),), view, LIMITS, 1)
         assert weights(decision) == {"web-1": 0}
 

@@ -102,7 +102,7 @@ async def test_difference_that_remains_after_a_reload_is_no_reason_for_another_r
         assert len(named(logs, "reload.failed")) == 1
         assert len(named(logs, "text.not_applied")) == 1
         assert loop.rollout.last_good is None
-        assert loop.report().planned.futile != ()
+        assert loop.report().planned.ineffective != ()
 
 
 async def test_candidate_is_rejected_if_the_new_worker_does_not_answer(loop: Loop) -> None:

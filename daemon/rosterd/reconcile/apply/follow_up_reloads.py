@@ -67,13 +67,13 @@ class FollowUpReloads:
 
     def start_from(self, stored_config: str) -> None:
         """Learn from the file of an earlier daemon which servers have served before."""
-        self._returning.take_stored(stored_config)
+        self._returning.load_stored(stored_config)
 
     async def next_reload(self, running: Running | None, *, is_idle: bool) -> Reload | None:
         """Return the reload to make now, if any; the caller then calls `finish`. `is_idle` is as in `FileReloads`."""
         if running is None:
             return None
-        self._returning.see(running, self._clock())
+        self._returning.update_from(running, self._clock())
         has_cause = bool(self._lookups.unused) or self._returning.reasons(self._clock())
         if not (is_idle and has_cause) or self._clock() < self._not_before:
             return None

@@ -120,7 +120,7 @@ class Reloader:
         self.installer.members = contents.options if contents else ()
         temporary = None
         if self.observer.silence.has_lost_socket:
-            temporary = await self.renderer.configuration(outcome.revision, outcome.detour_variables())
+            temporary = await self.renderer.configuration(outcome.revision, outcome.temporary_variables())
         if plan.has_same_text:
             return await self._load_same_text(plan, outcome)
         return await self._load_new_text(plan, outcome, temporary)
@@ -158,7 +158,7 @@ class Reloader:
         if applied.last_state.backends is not None:
             await self.observer.record_old_worker(applied.last_state.backends, members)
         await self.observer.wait_for_worker(pid, 2 * outcome.revision.settings.proxy.socket_timeout_s)
-        compare = partial(self.planner.note_reload, outcome.desired, pid, self.haproxy.running)
+        compare = partial(self.planner.record_reload, outcome.desired, pid, self.haproxy.running)
         return await self.steps.run(compare, members)
 
     async def _wait_for_writer(self) -> None:

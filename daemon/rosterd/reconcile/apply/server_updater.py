@@ -57,7 +57,7 @@ class ServerUpdater:
             self.polls.request(self.clock())
             return
 
-        self.planner.note_actions(done, desired, self.clock())
+        self.planner.record_actions(done, desired, self.clock())
         if self.weighting.are_trials(done):
             self.journal.checks_switched(done)
         else:

@@ -150,7 +150,7 @@ class ApplyStage:
     async def _on_converged(self, planned: Planned, outcome: Outcome) -> None:
         """Prove what HAProxy runs: the desired state, apart from servers that drain or whose first check is slow."""
         self.journal.end_trace()
-        if planned.futile:
+        if planned.ineffective:
             return  # a reload has failed to make HAProxy run this configuration, so nothing is proven
         await self.verdicts.prove(outcome)
         if self.startup.complete(self.clock()):

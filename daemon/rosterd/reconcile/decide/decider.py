@@ -192,7 +192,7 @@ class Decider:
             unreachable=self._connect_checks.unreachable,
             health_score=self._agent.health_score,
             agent_answers=not self._agent.reachability.error,
-            overrides=self._manual.current,
+            manual_states=self._manual.current,
             away=self._manual.lines_that_may_stay(now),
             enabled=self._manual.enabled,
             damped_until=self._membership.damped_until(limits, now),

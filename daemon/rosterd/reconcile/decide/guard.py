@@ -47,7 +47,7 @@ class Guard:
     def with_facts(self, view: PolicyInput, max_hold_s: float, now: float) -> PolicyInput:
         """Record which servers are down now, and return the policy's input with what the guard knows."""
         down = with_changes(self._haproxy.down, dict.fromkeys(view.unreachable))
-        self._memory.see_checks(down, now, self._is_missing)
+        self._memory.record_checks(down, now, self._is_missing)
         self._is_override_decided = self._is_overridden
         return replace(
             view,
@@ -63,7 +63,7 @@ class Guard:
         if self._is_override_decided:
             self._is_overridden = outcome.decision.guard_overridden != ""
         if self._decisions.has_inherited:  # until then, the servers that the guard keeps are unknown
-            self._memory.follow(self._decisions.decision or NO_DECISION, outcome.decision, outcome.table)
+            self._memory.record_decision(self._decisions.decision or NO_DECISION, outcome.decision, outcome.table)
 
     async def store(self, goal: Goal) -> None:
         """Store the machines that are written off, so that a restart does not end the guard."""

@@ -53,7 +53,7 @@ from rosterd.reconcile.plan.backend_changes import (
 )
 from rosterd.reconcile.plan.backup_order import misplaced_backups
 from rosterd.reconcile.plan.diff import NAMES_SHOWN, PlanningContext, compare, structure_reasons, without_manual_drains
-from rosterd.reconcile.plan.running_config import RunningConfig, template_servers_of, text_of, text_on_disk
+from rosterd.reconcile.plan.running_config import RunningConfig, config_of, find_config, template_servers_of
 from rosterd.reconcile.plan.survivors import Survivors
 from rosterd.reconcile.plan.transitions import Transitions
 from rosterd.reconcile.state.membership import Membership
@@ -77,8 +77,8 @@ class PlannerInput:
     desired: Desired
     settings: Settings
     running: Running | None
-    text: RunningConfig
-    seen: PlanningContext
+    running_config: RunningConfig
+    context: PlanningContext
     by_reload: bool = False
     on_trial: bool = False
     reload_anyway: str = ""
@@ -103,7 +103,7 @@ def next_plan(inputs: PlannerInput) -> Planned:
     is_only_reported = inputs.settings.reload.on_text == "warn" and not found.is_edit
     reasons = () if is_only_reported else tuple(each for each in found.reasons if each not in inputs.held)
     closed = frozenset() if is_only_reported or found.is_edit else found.services
-    plan = with_backends(_plan(inputs, desired, running, reasons, closed), backends, running, inputs.text)
+    plan = with_backends(_plan(inputs, desired, running, reasons, closed), backends, running, inputs.running_config)
     other_rules = _services_with_other_rules(inputs)
     # A reload that brings services or rules, or takes services away, does so with their entries in the map.
     brings_entries = backends.reasons or backends.new or backends.gone or other_rules
@@ -115,12 +115,12 @@ def next_plan(inputs: PlannerInput) -> Planned:
     misplaced = () if inputs.on_trial else tuple(misplaced_backups(desired, running))
     if not is_only_reported:
         plan = _with_reasons(plan, misplaced)
-    futile: tuple[Reason, ...] = ()
+    ineffective: tuple[Reason, ...] = ()
     if isinstance(plan, Reload):
-        futile = tuple(reason for reason in plan.reasons if reason in inputs.left)
-        plan = _without(replace(plan, lines=found.lines), futile + inputs.held)
-    left = (*omitted, *(found.reasons + misplaced if is_only_reported else ()), *futile)
-    return Planned(plan, left, futile, found.lines)
+        ineffective = tuple(reason for reason in plan.reasons if reason in inputs.left)
+        plan = _without(replace(plan, lines=found.lines), ineffective + inputs.held)
+    left = (*omitted, *(found.reasons + misplaced if is_only_reported else ()), *ineffective)
+    return Planned(plan, left, ineffective, found.lines)
 
 
 def is_trial_by_reload(inputs: PlannerInput) -> bool:
@@ -153,9 +153,11 @@ def _plan(
     else:
         check_s = proxy.health_check_spread_s + CHECK_LATE_S
         awaited = _awaited(desired, running) if reasons else frozenset()
-        context = replace(inputs.seen, drain_s=proxy.drain_timeout_s, check_s=check_s, closed=closed, awaited=awaited)
+        context = replace(
+            inputs.context, drain_s=proxy.drain_timeout_s, check_s=check_s, closed=closed, awaited=awaited
+        )
         context = replace(context, cookies=inputs.cookies, facts=inputs.facts, returning=inputs.returning)
-        alpn_checks = AlpnChecks(running, inputs.text)
+        alpn_checks = AlpnChecks(running, inputs.running_config)
         context = replace(context, lost=alpn_checks.restartable(context.lost))
         plan = alpn_checks.guarded(compare(desired, running, context, reasons))
     return Reload(plan.reasons) if inputs.on_trial and isinstance(plan, Reload) else plan
@@ -163,13 +165,13 @@ def _plan(
 
 def _backends(inputs: PlannerInput, running: Running) -> BackendChanges:
     by_reload = inputs.by_reload or inputs.settings.proxy.apply_mode == "reload"
-    refused = None if by_reload else inputs.seen.refused
-    return backend_changes(inputs.desired, running, inputs.text, refused)
+    refused = None if by_reload else inputs.context.refused
+    return backend_changes(inputs.desired, running, inputs.running_config, refused)
 
 
 def _with_hosts(plan: Plan, inputs: PlannerInput, running: Running) -> Plan:
     """Return the plan with the changes of the map of host names, which a new worker reads from its file."""
-    contents, known, proxy = inputs.desired.contents, inputs.text.contents, inputs.settings.proxy
+    contents, known, proxy = inputs.desired.contents, inputs.running_config.contents, inputs.settings.proxy
     if contents is None or (inputs.on_trial and isinstance(plan, Reload)):
         return plan
     before = known.hosts if known else {}
@@ -181,9 +183,9 @@ def _with_hosts(plan: Plan, inputs: PlannerInput, running: Running) -> Plan:
         changes = tuple(each for each in changes if each.command == "del" or each.service not in awaiting)
     if not changes:
         return plan
-    refused = inputs.seen.refused
+    refused = inputs.context.refused
     obstacle = next((f"host {each.host}: HAProxy refused: {refused[each]}" for each in changes if each in refused), "")
-    if lacking := inputs.text.added_backends.intersection(steered_services(contents.hosts)):
+    if lacking := inputs.running_config.added_backends.intersection(steered_services(contents.hosts)):
         obstacle = f"service {min(lacking)} was added at run time, without the rule by which rosterd chooses a server"
     if known is None or obstacle or inputs.by_reload or proxy.apply_mode == "reload" or not is_word(path):
         reason = Reason(ReasonKind.TEXT, obstacle or f"host names: {len(changes)} changed")
@@ -208,7 +210,7 @@ def _around(actions: tuple[Action, ...], changes: tuple[HostChange, ...]) -> tup
 
 def _services_with_other_rules(inputs: PlannerInput) -> frozenset[str]:
     """Return the services that are to get rules which the worker does not apply to them."""
-    contents, known = inputs.desired.contents, inputs.text.contents
+    contents, known = inputs.desired.contents, inputs.running_config.contents
     if contents is None or known is None or contents.hosts is known.hosts or contents.hosts == known.hosts:
         return frozenset()
     changed = (key for key, value in contents.hosts.items() if key.endswith(RULES) and known.hosts.get(key) != value)
@@ -217,7 +219,7 @@ def _services_with_other_rules(inputs: PlannerInput) -> frozenset[str]:
 
 def _services_that_lose_routes(inputs: PlannerInput) -> frozenset[str]:
     """Return the services that still get the requests of a route which is to lead to a new service."""
-    contents, known, new = inputs.desired.contents, inputs.text.contents, set(_new_services(inputs))
+    contents, known, new = inputs.desired.contents, inputs.running_config.contents, set(_new_services(inputs))
     if contents is None or known is None or not new:
         return frozenset()
     return frozenset(service for key, service in known.hosts.items() if contents.hosts.get(key) in new)
@@ -225,7 +227,7 @@ def _services_that_lose_routes(inputs: PlannerInput) -> frozenset[str]:
 
 def _new_services(inputs: PlannerInput) -> list[str]:
     """Return the services for which the worker has no section."""
-    if (known := inputs.text.contents) is None:
+    if (known := inputs.running_config.contents) is None:
         return []
     there = section_names(known).union(known.backends.names)
     return [each.service for each in inputs.desired.backends if each.service not in there]
@@ -237,8 +239,8 @@ def _awaited(desired: Desired, running: Running) -> frozenset[str]:
     return frozenset(service for service, name in own if name not in running.backends.get(service, {}))
 
 
-def _without(plan: Reload, futile: tuple[Reason, ...]) -> Plan:
-    reasons = tuple(reason for reason in plan.reasons if reason not in futile)
+def _without(plan: Reload, ineffective: tuple[Reason, ...]) -> Plan:
+    reasons = tuple(reason for reason in plan.reasons if reason not in ineffective)
     if reasons:
         return replace(plan, reasons=reasons)
     return Runtime(plan.actions, plan.waits) if plan.actions or plan.waits else Nothing()
@@ -272,7 +274,7 @@ class _Difference:
 
 
 def _text_difference(inputs: PlannerInput, running: Running, backends: BackendChanges) -> _Difference:
-    desired, known = inputs.desired, inputs.text
+    desired, known = inputs.desired, inputs.running_config
     contents = desired.contents
     if contents is None or not running.structure:
         return _Difference(structure_reasons(desired, running), is_edit=True)
@@ -413,7 +415,7 @@ class Planner:
         """
         texts: Iterable[str | None] = (good, on_disk) if self._text.pid == 0 else (on_disk, good)
         own = template_servers_of(desired, running, self._rollout.newest, self._rollout.last_good_or_candidate)
-        self._text = text_on_disk(texts, running, own)
+        self._text = find_config(texts, running, own)
         if on_disk == desired.text:  # it lacks only what is set at run time, such as the weights of zones
             self._converged = None
 
@@ -465,18 +467,20 @@ class Planner:
         """A new worker differs for a moment, which is no drift."""
         self._converged = None
 
-    def note_actions(self, done: tuple[Action, ...], desired: Desired, now: float) -> None:
+    def record_actions(self, done: tuple[Action, ...], desired: Desired, now: float) -> None:
         """Note that added servers have the options of the desired configuration, and await their first check."""
-        self.transitions.note_actions(done, now)
+        self.transitions.record_actions(done, now)
         self._text = self._text.after(done, desired)
 
-    def note_reload(self, desired: Desired, pid: int, running: Running | None) -> str:
+    def record_reload(self, desired: Desired, pid: int, running: Running | None) -> str:
         """Note that worker `pid` has loaded the desired configuration; return how it differs, empty if it does not."""
-        self._text = text_of(desired, pid)
+        self._text = config_of(desired, pid)
         if running is None:
             return "it does not answer on its runtime socket"
-        self.transitions.note_reload(running)
-        self._survivors.note_reload(self.planned.plan.reasons if isinstance(self.planned.plan, Reload) else (), desired)
+        self.transitions.record_reload(running)
+        self._survivors.record_reload(
+            self.planned.plan.reasons if isinstance(self.planned.plan, Reload) else (), desired
+        )
         left = differences_left(desired, running)
         self._left = desired.text, frozenset(left)
         details = "; ".join(reason.detail for reason in left[:MAX_DIFFERENCES_SHOWN])
@@ -499,8 +503,8 @@ class Planner:
             cookies=outcome.revision.cookies,
             facts=outcome.revision.facts,
             returning=outcome.revision.steering.returning,
-            text=self._text,
-            seen=PlanningContext(
+            running_config=self._text,
+            context=PlanningContext(
                 now,
                 departed=transitions.departed,
                 may_serve_queue=frozenset(filter(outcome.may_serve_queue, transitions.departed)),
@@ -525,4 +529,4 @@ class Planner:
         elif running is not None:
             leaving = with_leaving(outcome.desired, leaving_services(outcome.desired, running, self._text))
             of_members = self._members_only.of(running, self._membership.template_servers)
-            self.transitions.note(leaving, of_members, now, outcome.away)
+            self.transitions.update_from(leaving, of_members, now, outcome.away)

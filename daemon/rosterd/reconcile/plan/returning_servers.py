@@ -35,12 +35,12 @@ class ReturningServers:
         self._back_at: dict[ServerKey, float] = {}
         self._ramping = 0
 
-    def take_stored(self, text: str) -> None:
+    def load_stored(self, text: str) -> None:
         """Take the servers from the file that the daemon finds at its start."""
         if UNCONFIRMED in text and "slowstart" in text:
             self.keys = frozenset(_ramping_at_return(text))
 
-    def see(self, running: Running, now: float) -> None:
+    def update_from(self, running: Running, now: float) -> None:
         if not self.keys:
             return
         is_over = not self._ramping and now >= self._last_chance

@@ -108,7 +108,7 @@ def _with_backends(contents: ParsedConfig, actions: Iterable[Action], desired: D
     return found
 
 
-def text_of(desired: Desired, pid: int) -> RunningConfig:
+def config_of(desired: Desired, pid: int) -> RunningConfig:
     return RunningConfig(pid, desired.contents, desired.text, desired.contents.options if desired.contents else {})
 
 
@@ -120,7 +120,7 @@ class _AllBut:
         return name not in self.names
 
 
-def text_on_disk(texts: Iterable[str | None], running: Running, template_servers: TemplateServers) -> RunningConfig:
+def find_config(texts: Iterable[str | None], running: Running, template_servers: TemplateServers) -> RunningConfig:
     """Return the first of these configurations that has the worker's config hash.
 
     Configurations with other services may share a hash, so one with the worker's services is preferred.

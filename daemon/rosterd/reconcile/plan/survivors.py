@@ -31,7 +31,7 @@ class Survivors:
         self._wait_s = 0.0
         self._retry_at = 0.0
 
-    def note_reload(self, reasons: tuple[Reason, ...], desired: Desired) -> None:
+    def record_reload(self, reasons: tuple[Reason, ...], desired: Desired) -> None:
         self._unjudged = _Reloaded(frozenset(reasons), desired)
 
     def among(self, reasons: tuple[Reason, ...], desired: Desired, now: float) -> tuple[Reason, ...]:

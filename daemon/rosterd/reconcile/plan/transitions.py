@@ -38,7 +38,7 @@ class Transitions:
         """The away servers that are in maintenance and have no session left."""
         self.dirty = DirtySet()
 
-    def note(self, desired: Desired, running: Running, now: float, away: Container[ServerKey] = ()) -> None:
+    def update_from(self, desired: Desired, running: Running, now: float, away: Container[ServerKey] = ()) -> None:
         """Update the times; `running` is without static servers, and `away` are the away servers among the desired.
 
         The drain time of an undesired server starts only when it gets no new requests.
@@ -76,14 +76,14 @@ class Transitions:
     def slow_first_checks(self, now: float) -> frozenset[ServerKey]:
         return frozenset(key for key, since in self._without_result.items() if now >= since + SLOW_CHECK_S)
 
-    def note_actions(self, done: Iterable[Action], now: float) -> None:
+    def record_actions(self, done: Iterable[Action], now: float) -> None:
         """HAProxy times a first check from the addition, which comes before the first plan with that server."""
         additions = (action for action in done if isinstance(action, AddServer) and not action.has_passed)
         if added := {(action.service, action.name): now for action in additions if is_on("check", action.options)}:
             self.unchecked = {**self.unchecked, **added}
             self._last_added = list(added)
 
-    def note_reload(self, running: Running) -> None:
+    def record_reload(self, running: Running) -> None:
         """A new worker skips no check. One that is late waits behind thousands of others, and so would a probe."""
         self._queued = {
             (service, name)

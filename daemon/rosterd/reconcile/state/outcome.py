@@ -48,7 +48,7 @@ class Outcome:
             return False
         return entry.subject.address not in self.table.alive_at
 
-    def detour_variables(self) -> Variables:
+    def temporary_variables(self) -> Variables:
         """Return the variables of the detour: the same configuration with the runtime socket at another path.
 
         Reloading to it and back makes HAProxy recreate a socket whose file was deleted.
@@ -78,7 +78,7 @@ class Outcome:
     def _has_same_relevant_checks(self, view: PolicyInput) -> bool:
         """True if no health-check result that can affect the decision has changed."""
         decision = self.decision
-        if view.damped_until or decision.loose_holds or decision.guard:
+        if view.damped_until or decision.last_resort_holds or decision.guard:
             return (view.answering, view.down_since) == (self.view.answering, self.view.down_since)
         changed = changed_keys(self.view.answering, view.answering) if decision.held else ()
         return not any(name in decision.holds.get(service, ()) for service, name in changed)

@@ -26,7 +26,7 @@ from rosterd.model import (
 )
 from rosterd.reconcile.plan.diff import PlanningContext
 from rosterd.reconcile.plan.planner import PlannerInput, next_plan
-from rosterd.reconcile.plan.running_config import RunningConfig, text_of
+from rosterd.reconcile.plan.running_config import RunningConfig, config_of
 from rosterd.settings import ProxySettings, ServiceSettings, Settings
 from tests.support.rendering import blueprint_of, compile_template, desired_of
 
@@ -89,8 +89,8 @@ def situation(now: ConfigRevision, was: ConfigRevision, version: str = "3.4.7", 
         desired=desired(now),
         settings=now.settings,
         running=runs(before, version),
-        text=text_of(before, 1),
-        seen=PlanningContext(),
+        running_config=config_of(before, 1),
+        context=PlanningContext(),
         on_trial=True,
     )
     return replace(made, **changes)  # type: ignore[arg-type]
@@ -117,11 +117,11 @@ def test_new_service_gets_its_backend_and_its_servers_and_then_its_hosts() -> No
     assert [type(action).__name__ for action in plan.actions] == ["AddBackend", "AddServer"]
     assert plan.actions[0] == ADDED
 
-    text = first.text.after(plan.actions, first.desired)
-    checked = replace(first, text=text, running=runs(first.desired, weight=0))
+    text = first.running_config.after(plan.actions, first.desired)
+    checked = replace(first, running_config=text, running=runs(first.desired, weight=0))
     assert next_plan(checked).plan == Runtime((SetWeight("shop", "web", 100), HOST), ())
     text = text.after([HOST], first.desired)
-    assert next_plan(replace(checked, text=text, running=runs(first.desired))).plan == Nothing()
+    assert next_plan(replace(checked, running_config=text, running=runs(first.desired))).plan == Nothing()
 
 
 def test_service_without_servers_gets_its_hosts_at_once() -> None:
@@ -146,14 +146,14 @@ def test_service_is_removed_after_its_hosts_and_its_servers() -> None:
     plan = next_plan(first).plan
     gone = HostChange("shop", "shop", PATH, "del")
     assert plan == Runtime((gone,), ())
-    unnamed = replace(first, text=first.text.after([gone], first.desired))
+    unnamed = replace(first, running_config=first.running_config.after([gone], first.desired))
     plan = next_plan(unnamed).plan
     assert isinstance(plan, Runtime)
     assert plan.actions == (SetWeight("shop", "web", 0),)
     empty = replace(unnamed, running=runs(first.desired))
     assert next_plan(empty).plan == Runtime((RemoveBackend("shop"),), ())
-    text = empty.text.after([RemoveBackend("shop")], first.desired)
-    assert next_plan(replace(empty, text=text)).plan == Nothing()
+    text = empty.running_config.after([RemoveBackend("shop")], first.desired)
+    assert next_plan(replace(empty, running_config=text)).plan == Nothing()
 
 
 def test_backend_that_is_in_no_known_text_is_removed() -> None:
@@ -171,7 +171,7 @@ def test_backend_that_is_in_no_known_text_is_removed() -> None:
         ({"version": "3.2.1"}, ["service shop is new"]),
         ({"by_reload": True}, ["service shop is new"]),
         (
-            {"seen": PlanningContext(refused={ADDED: "already used"})},
+            {"context": PlanningContext(refused={ADDED: "already used"})},
             ["service shop: HAProxy refused: already used"],
         ),
     ],
@@ -197,8 +197,8 @@ def test_new_service_with_options_that_no_other_service_has_needs_a_reload() -> 
     """HAProxy adds no `defaults` section at run time. Existing sections stay when their last service is removed."""
     first = situation(blueprint(FIRST, OTHER), blueprint(FIRST))
     assert details(next_plan(first).plan)[0] == "service shop is new, with options that no other service has"
-    text = text_of(first.desired, 1).after([RemoveBackend("shop")], desired(blueprint(FIRST)))
-    plan = next_plan(replace(first, text=text)).plan
+    text = config_of(first.desired, 1).after([RemoveBackend("shop")], desired(blueprint(FIRST)))
+    plan = next_plan(replace(first, running_config=text)).plan
     assert isinstance(plan, Runtime)
     assert plan.actions[0] == AddBackend("shop", "random")
 
@@ -211,7 +211,7 @@ def test_changed_options_of_a_service_need_a_reload() -> None:
 
 def test_no_backend_is_added_or_removed_while_the_running_text_is_unknown() -> None:
     now = blueprint(FIRST)
-    assert next_plan(situation(now, now, text=RunningConfig(1))).plan == Nothing()
+    assert next_plan(situation(now, now, running_config=RunningConfig(1))).plan == Nothing()
 
 
 def test_reload_for_another_reason_brings_a_new_service_with_its_hosts() -> None:

@@ -182,12 +182,12 @@ class Daemon:
     def step(self) -> Plan:
         """Read the running state, make a plan and carry it out."""
         running, now = self.proxy.shows(with_sessions=bool(self.transitions.departed)), self.proxy.now
-        self.transitions.note(self.goal, running, now)
+        self.transitions.update_from(self.goal, running, now)
         means = PlanningContext(now, DRAIN_S, self.transitions.departed, self.transitions.unchecked, check_s=CHECK_S)
         plan = compare(self.goal, running, means)
         actions = plan.actions if isinstance(plan, Runtime | Reload) else ()
         self.watch(actions, running)
-        self.transitions.note_actions(actions, now)
+        self.transitions.record_actions(actions, now)
         before = {service: self.proxy.serving(service) for service in SERVICES}
         manual = self.proxy.looks_manual | {
             (backend.service, server.name)

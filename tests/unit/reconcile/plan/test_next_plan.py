@@ -33,7 +33,7 @@ from rosterd.model import (
 from rosterd.model.plan import REPLACEMENT
 from rosterd.reconcile.plan.diff import PlanningContext, state_in_haproxy
 from rosterd.reconcile.plan.planner import PlannerInput, differences_left, is_trial_by_reload, next_plan
-from rosterd.reconcile.plan.running_config import RunningConfig, template_servers_of, text_of, text_on_disk
+from rosterd.reconcile.plan.running_config import RunningConfig, config_of, find_config, template_servers_of
 from rosterd.settings import ProxySettings, ReloadSettings, ServiceSettings, Settings
 from tests.support.rendering import blueprint_of, compile_template, desired_of
 
@@ -103,7 +103,11 @@ def runs(made_from: Desired, *, without: Iterable[str] = ()) -> Running:
 def situation(of: ConfigRevision, now: Desired, was: Desired, **changes: object) -> PlannerInput:
     """Return the situation of an HAProxy that was started with one text and should run another."""
     made = PlannerInput(
-        desired=now, settings=of.settings, running=runs(was), text=text_of(was, 1), seen=PlanningContext()
+        desired=now,
+        settings=of.settings,
+        running=runs(was),
+        running_config=config_of(was, 1),
+        context=PlanningContext(),
     )
     return replace(made, **changes)  # type: ignore[arg-type]
 
@@ -197,9 +201,9 @@ def test_line_that_names_members_is_a_reason_to_reload(source: str) -> None:
     """The reason has its section, also in a daemon that has just started."""
     of = blueprint(source)
     was, now = desired(of, server(1)), desired(of, server(1), server(2))
-    started = text_on_disk([was.text], runs(was), template_servers_of(now, runs(was), of))
-    for known in (text_of(was, 1), started):
-        planned = next_plan(situation(of, now, was, text=known))
+    started = find_config([was.text], runs(was), template_servers_of(now, runs(was), of))
+    for known in (config_of(was, 1), started):
+        planned = next_plan(situation(of, now, was, running_config=known))
         assert isinstance(planned.plan, Reload)
         assert {reason.kind for reason in planned.plan.reasons} == {ReasonKind.TEXT}
         assert all(line.section == "backend nodes" for line in planned.plan.lines)
@@ -214,15 +218,15 @@ def test_servers_of_other_sections_are_no_difference_after_a_restart_of_the_daem
     was, now = desired(before, server(1)), desired(after, server(1))
     running = runs(was)
     running = replace(running, backends={**running.backends, "mail": {"mx1": runs(was).backends["nodes"]["web-1"]}})
-    known = text_on_disk([was.text], running, template_servers_of(now, running, after))
-    planned = next_plan(situation(after, now, was, text=known, running=running))
+    known = find_config([was.text], running, template_servers_of(now, running, after))
+    planned = next_plan(situation(after, now, was, running_config=known, running=running))
     assert planned.lines == (LineChange(True, "listen mail", "balance source"),)
 
 
 def test_changed_text_is_found_by_its_digest_while_the_running_text_is_unknown() -> None:
     """HAProxy shows the digest in the description of its process."""
     of = blueprint(ACL)
-    planned = next_plan(situation(of, desired(of, server(1)), desired(of, server(2)), text=RunningConfig(1)))
+    planned = next_plan(situation(of, desired(of, server(1)), desired(of, server(2)), running_config=RunningConfig(1)))
     assert "the text that HAProxy runs is not known" in details(planned.plan)
 
 
@@ -232,7 +236,7 @@ def test_unknown_options_of_a_server_need_a_reload_only_where_options_differ() -
         of = blueprint(source)
         both = desired(of, server(1), server(2))
         known = RunningConfig(1, both.contents, both.text, {("nodes", "web-1"): ("check",)})
-        plan = next_plan(situation(of, both, both, text=known)).plan
+        plan = next_plan(situation(of, both, both, running_config=known)).plan
         assert isinstance(plan, Nothing) is is_nothing
 
 
@@ -335,8 +339,8 @@ def test_desired_state_without_a_parsed_text_is_compared_by_its_digest_and_serve
     of = blueprint(SORRY)
     was = desired(of, server(1))
     bare = replace(was, contents=None)
-    assert text_of(bare, 1) == RunningConfig(1, None, was.text, {})
-    assert text_of(was, 1).after([AddServer("nodes", server(1), ())], bare).options == {}
+    assert config_of(bare, 1) == RunningConfig(1, None, was.text, {})
+    assert config_of(was, 1).after([AddServer("nodes", server(1), ())], bare).options == {}
     running = replace(runs(desired(blueprint(PLAIN), server(1))), structure="other")
     assert template_servers_of(bare, running) == {"nodes": {}}
     planned = next_plan(situation(of, bare, was, running=running))
@@ -386,7 +390,7 @@ def test_difference_that_remains_after_a_reload_is_no_reason_for_another_one() -
     assert isinstance(first, Reload)
     again = next_plan(situation(of, was, was, running=running, left=frozenset(first.reasons)))
     assert again.plan == Nothing()
-    assert again.futile == again.left == first.reasons
+    assert again.ineffective == again.left == first.reasons
     lighter = next_plan(situation(of, desired(of, server(7, 50)), was, running=running, left=frozenset(first.reasons)))
     assert lighter.plan == Runtime((SetWeight("nodes", "web-7", 50),), ())
 
@@ -410,9 +414,9 @@ def test_haproxy_that_was_started_with_the_desired_text_needs_no_plan(
     """This holds for each template, after a reload and after a restart of the daemon."""
     of = blueprint(source, apply=apply, on_text=on_text)
     now = desired(of, *in_order(servers))
-    known = text_on_disk([None, now.text], runs(now), template_servers_of(now, runs(now), of))
-    for text in (text_of(now, 1), known):
-        planned = next_plan(situation(of, now, now, text=text))
+    known = find_config([None, now.text], runs(now), template_servers_of(now, runs(now), of))
+    for text in (config_of(now, 1), known):
+        planned = next_plan(situation(of, now, now, running_config=text))
         assert (planned.plan, planned.left, planned.lines) == (Nothing(), (), ())
 
 
@@ -430,8 +434,8 @@ def test_changed_line_that_is_no_server_is_always_a_reason_to_reload(
         was.contents.options[key] != now.contents.options[key] for key in both
     )
     running = replace(runs(now), structure=was.structure)
-    known = replace(text_of(was, 1), options={**now.contents.options, **was.contents.options})
-    planned = next_plan(situation(of, now, was, running=running, text=known))
+    known = replace(config_of(was, 1), options={**now.contents.options, **was.contents.options})
+    planned = next_plan(situation(of, now, was, running=running, running_config=known))
     assert isinstance(planned.plan, Reload) is differs
     if differs:
         assert planned.lines
@@ -476,9 +480,9 @@ def test_reload_names_its_reasons_while_the_runtime_api_fails() -> None:
 def test_running_text_has_the_options_of_servers_that_were_added_at_run_time() -> None:
     """A removed server has no options, and other servers keep theirs."""
     now = desired(blueprint(PLAIN), server(1), server(2))
-    before = text_of(desired(blueprint(PLAIN), server(1)), 7)
+    before = config_of(desired(blueprint(PLAIN), server(1)), 7)
     added = before.after([AddServer("nodes", server(2), ())], now)
-    assert added.options == text_of(now, 7).options
+    assert added.options == config_of(now, 7).options
     assert added.after([RemoveServer("nodes", "web-2")], now).options == before.options
 
 
@@ -514,8 +518,8 @@ class TestHostNames:
         [
             ({"proxy": {"apply_mode": "reload"}}, "host names: 2 changed"),
             ({"by_reload": True}, "host names: 2 changed"),
-            ({"text": RunningConfig(1)}, "host names: 1 changed"),
-            ({"seen": PlanningContext(refused={ADDED: "no such map"})}, "host b: HAProxy refused: no such map"),
+            ({"running_config": RunningConfig(1)}, "host names: 1 changed"),
+            ({"context": PlanningContext(refused={ADDED: "no such map"})}, "host b: HAProxy refused: no such map"),
         ],
     )
     def test_host_name_that_cannot_be_changed_at_run_time_needs_a_reload(
@@ -527,7 +531,7 @@ class TestHostNames:
     def test_running_text_has_the_host_names_that_were_changed_at_run_time(self) -> None:
         """Otherwise the next plan would change them again."""
         of = blueprint(self.MAPPED)
-        text = text_of(desired(of, server(1)), 1)
+        text = config_of(desired(of, server(1)), 1)
         added = text.after([self.ADDED], desired(of))
         assert added.contents is not None
         assert added.contents.hosts == {"b": "nodes"}

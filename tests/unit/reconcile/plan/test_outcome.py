@@ -161,7 +161,7 @@ def test_text_aside_differs_only_in_the_runtime_socket() -> None:
     """The same structure shows that the worker runs the desired text."""
     outcome = outcome_of(table_of(record("web-1")), BLUEPRINT, VIEW, 0)
     proxy = BLUEPRINT.settings.proxy
-    aside, usual = outcome.detour_variables(), BLUEPRINT.variables(outcome.decision.backends)
+    aside, usual = outcome.temporary_variables(), BLUEPRINT.variables(outcome.decision.backends)
     assert aside.proxy.runtime_socket == proxy.runtime_socket.with_name(f"{proxy.runtime_socket.name}.aside")
     assert aside.structure == outcome.desired.structure
     assert aside.services == usual.services

@@ -44,7 +44,7 @@ class Join:
         self.planner = Planner(EditRollout(revision, revision), Membership())
         empty = outcome_of(table_of(), revision, VIEW, 0).desired
         self.running = Running("3.0.11", 1, empty.structure, {}, {})
-        self.planner.note_reload(empty, 1, self.running)
+        self.planner.record_reload(empty, 1, self.running)
         self.outcome = outcome_of(table_of(*map(web, range(1, count + 1))), revision, VIEW, 0)
         self.servers = self.outcome.desired.backends[0].servers
 

@@ -74,7 +74,7 @@ class Turns:
 
     def reloaded(self, made_from: Outcome) -> Turns:
         """Note that HAProxy was reloaded with this text, and runs all of it."""
-        assert self.inputs.note_reload(made_from.desired, 1, runs(made_from)) == ""
+        assert self.inputs.record_reload(made_from.desired, 1, runs(made_from)) == ""
         return self
 
     def plan(self, wanted: Outcome, running: Running | None, now: float = 0.0, **worker: object) -> Planned:
@@ -131,7 +131,7 @@ def test_added_server_has_the_options_of_the_text_that_it_was_added_for() -> Non
     plan = turns.plan(both, runs(one)).plan
     assert isinstance(plan, Runtime)
     assert reasons(turns.plan(both, runs(both)).plan) == ["nodes/web-2: options unknown ones to 'backup'"]
-    turns.inputs.note_actions(plan.actions, both.desired, 0.0)
+    turns.inputs.record_actions(plan.actions, both.desired, 0.0)
     assert turns.plan(both, runs(both)).plan == Nothing()
 
 
@@ -236,7 +236,7 @@ def test_first_check_counts_as_skipped_after_its_spread(now, worker, is_probed) 
 def test_check_that_a_later_one_has_overtaken_counts_as_skipped_at_once() -> None:
     turns, wanted = Turns().reloaded(outcome(1)), outcome(1, 2, 3, 4)
     additions = turns.plan(wanted, runs(outcome(1))).plan.actions
-    turns.inputs.note_actions(tuple(replace(action, options=("check",)) for action in additions), wanted.desired, 0.0)
+    turns.inputs.record_actions(tuple(replace(action, options=("check",)) for action in additions), wanted.desired, 0.0)
     checked, untried = runs(wanted), runs(wanted, up=False, checked=False, stopping=True).backends["nodes"]
     _, second, _, last = untried
     servers = {**checked.backends["nodes"], second: untried[second], last: untried[last]}
@@ -248,7 +248,7 @@ def test_check_that_a_later_one_has_overtaken_counts_as_skipped_at_once() -> Non
 def test_server_that_a_reload_brings_gets_a_probe_only_if_its_check_was_disabled(was_disabled) -> None:
     turns, wanted = Turns(), outcome(1)
     untried = {"up": False, "checked": False, "stopping": True}
-    turns.inputs.note_reload(wanted.desired, 1, runs(wanted, **untried))
+    turns.inputs.record_reload(wanted.desired, 1, runs(wanted, **untried))
     turns.plan(wanted, runs(wanted, **untried, check_off=was_disabled), 10.0)
     plan = turns.plan(wanted, runs(wanted, **untried), 12.0).plan
     assert [type(action) for action in plan.actions] == ([AddProbe] if was_disabled else [])
@@ -300,7 +300,7 @@ def test_difference_that_remains_after_a_reload_is_reported_and_needs_no_other_r
     """A reload with another text may remove the difference."""
     turns, wanted = Turns(WITHOUT_IDS), outcome(1, 2, 3, 4, blueprint=WITHOUT_IDS)
     numbered = runs(wanted, id=1)
-    reported = turns.inputs.note_reload(wanted.desired, 1, numbered)
+    reported = turns.inputs.record_reload(wanted.desired, 1, numbered)
     assert reported.startswith("it still differs: nodes/web-1: id ")
     assert [words.partition(":")[0] for words in reported.removeprefix("it still differs: ").split("; ")] == [
         "nodes/web-1",
@@ -308,12 +308,12 @@ def test_difference_that_remains_after_a_reload_is_reported_and_needs_no_other_r
         "nodes/web-3",
     ]
     planned = turns.plan(wanted, numbered)
-    assert (planned.plan, len(planned.futile)) == (Nothing(), 4)
+    assert (planned.plan, len(planned.ineffective)) == (Nothing(), 4)
     assert isinstance(turns.plan(outcome(1, 2, 3, blueprint=WITHOUT_IDS), numbered).plan, Reload)
 
 
 def test_reload_fails_if_the_new_worker_does_not_answer() -> None:
-    reported = Turns().inputs.note_reload(outcome(1).desired, 1, None)
+    reported = Turns().inputs.record_reload(outcome(1).desired, 1, None)
     assert reported == "it does not answer on its runtime socket"
 
 

@@ -28,19 +28,21 @@ FAILED = replace(FULL, up=False, check_failure=CheckFailure.REFUSED)
 
 def restarted():
     returning = ReturningServers()
-    returning.take_stored(with_servers_disabled(STORED))
+    returning.load_stored(with_servers_disabled(STORED))
     return returning
 
 
 def reloads(returning, now, version="3.0.11", **servers):
-    returning.see(Running(pid=1, version=version, structure="hash", backends={"web": servers}, sessions={}), now)
+    returning.update_from(
+        Running(pid=1, version=version, structure="hash", backends={"web": servers}, sessions={}), now
+    )
     return bool(returning.reasons(now))
 
 
 def test_only_servers_that_the_container_has_disabled_count():
     assert restarted().keys == {("web", "a"), ("web", "b")}
     untouched = ReturningServers()
-    untouched.take_stored(STORED)
+    untouched.load_stored(STORED)
     assert not untouched.keys
 
 

@@ -19,7 +19,7 @@ EDITED = replace(ONE, structure="edited")
 
 def survived():
     survivors = Survivors()
-    survivors.note_reload((GHOST,), ONE)
+    survivors.record_reload((GHOST,), ONE)
     assert survivors.among((GHOST,), ONE, 0) == (GHOST,)
     return survivors
 
@@ -27,7 +27,7 @@ def survived():
 def test_wait_doubles_up_to_its_limit():
     survivors, now = Survivors(), 0
     for attempt in range(10):
-        survivors.note_reload((GHOST,), ONE)
+        survivors.record_reload((GHOST,), ONE)
         survivors.among((GHOST,), ONE, now)
         now += min(FIRST_RETRY_S * 2**attempt, MAX_RETRY_S)
         assert survivors.are_held(now - 1)
@@ -45,7 +45,7 @@ def test_edit_ends_the_hold_and_its_reload_counts_as_an_attempt():
     survivors = survived()
     survivors.among((OTHER,), EDITED, 1)
     assert not survivors.are_held(1)
-    survivors.note_reload((OTHER,), EDITED)
+    survivors.record_reload((OTHER,), EDITED)
     assert survivors.among((GHOST,), EDITED, 2) == (GHOST,)
     assert survivors.are_held(2)
 
@@ -53,7 +53,7 @@ def test_edit_ends_the_hold_and_its_reload_counts_as_an_attempt():
 def test_same_words_for_a_later_change_have_not_survived():
     for changed in (TWO, EDITED):
         survivors = Survivors()
-        survivors.note_reload((OTHER,), ONE)
+        survivors.record_reload((OTHER,), ONE)
         assert survivors.among((OTHER,), changed, 0) == ()
 
 
@@ -61,6 +61,6 @@ def test_reason_that_has_ended_starts_anew():
     survivors = survived()
     survivors.among((), ONE, 1)
     assert survivors.among((GHOST,), ONE, 2) == ()
-    survivors.note_reload((GHOST,), ONE)
+    survivors.record_reload((GHOST,), ONE)
     survivors.among((GHOST,), ONE, 3)
     assert not survivors.are_held(3 + FIRST_RETRY_S)

@@ -24,16 +24,16 @@ def test_departure_time_is_the_last_moment_with_traffic() -> None:
     transitions = Transitions()
     running = running_with(1, web=(100, AdminState.READY), other=(100, AdminState.READY))
     no_server, other = Desired("digest", (Backend("nodes", ()),), ""), server_line("other")
-    transitions.note(other, running, 5.0)
+    transitions.update_from(other, running, 5.0)
     assert transitions.departed == {("nodes", "web"): 5.0}
-    transitions.note(no_server, running, 6.0)
+    transitions.update_from(no_server, running, 6.0)
     assert transitions.departed == {("nodes", "web"): 6.0, ("nodes", "other"): 6.0}  # both still get requests
     running = running_with(1, web=(0, AdminState.READY), other=(0, AdminState.READY))
-    transitions.note(no_server, running, 7.0)
-    transitions.note(other, running, 8.0)
+    transitions.update_from(no_server, running, 7.0)
+    transitions.update_from(other, running, 8.0)
     assert transitions.departed == {("nodes", "web"): 6.0}
     running = running_with(1)
-    transitions.note(no_server, running, 9.0)
+    transitions.update_from(no_server, running, 9.0)
     assert transitions.departed == {}
 
 
@@ -52,11 +52,11 @@ def test_only_a_first_check_that_has_not_begun_is_awaited(shown: dict[str, objec
     idle = RunningServer("web", 1, IPv4Address("10.0.0.1"), 80, 0, AdminState.READY, up=True, checked=False)
     transitions = Transitions()
     running = Running("2.6.12", 1, "digest", {"nodes": {"web": idle}}, {})
-    transitions.note(server_line("web"), running, 5.0)
+    transitions.update_from(server_line("web"), running, 5.0)
     assert transitions.unchecked == {("nodes", "web"): 5.0}
     changed = replace(idle, **shown)  # type: ignore[arg-type]
     running = Running("2.6.12", 1, "digest", {"nodes": {"web": changed}}, {})
-    transitions.note(server_line("web"), running, 6.0)
+    transitions.update_from(server_line("web"), running, 6.0)
     assert transitions.unchecked == ({("nodes", "web"): 5.0} if is_awaited else {})
     transitions.forget()
     assert (transitions.departed, transitions.unchecked) == ({}, {})
@@ -66,8 +66,8 @@ def test_first_check_of_an_added_server_is_awaited_since_its_addition() -> None:
     wanted = server_line("web")
     new = RunningServer("web", 1, IPv4Address("10.0.0.1"), 80, 0, AdminState.READY, up=True, checked=False)
     transitions = Transitions()
-    transitions.note_actions([AddServer("nodes", wanted.backends[0].servers[0], ("check",))], 3.0)
-    transitions.note(wanted, Running("2.6.12", 1, "digest", {"nodes": {"web": new}}, {}), 4.0)
+    transitions.record_actions([AddServer("nodes", wanted.backends[0].servers[0], ("check",))], 3.0)
+    transitions.update_from(wanted, Running("2.6.12", 1, "digest", {"nodes": {"web": new}}, {}), 4.0)
     assert transitions.unchecked == {("nodes", "web"): 3.0}
 
 
@@ -76,5 +76,5 @@ def test_first_check_is_slow_after_five_seconds_without_a_result(has_result, slo
     new = RunningServer("web", 1, IPv4Address("10.0.0.1"), 80, 0, AdminState.READY, up=True, checked=False)
     transitions = Transitions()
     for now, shown in (3.0, new), (4.0, replace(new, checking=not has_result, checked=has_result)):
-        transitions.note(server_line("web"), Running("2.6.12", 1, "digest", {"nodes": {"web": shown}}, {}), now)
+        transitions.update_from(server_line("web"), Running("2.6.12", 1, "digest", {"nodes": {"web": shown}}, {}), now)
     assert (transitions.slow_first_checks(7.9), transitions.slow_first_checks(8.0)) == (set(), slow)

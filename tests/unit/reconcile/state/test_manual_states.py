@@ -46,7 +46,7 @@ def seen(*workers: Running) -> Observed:
 
 def decided(manual: Mapping[tuple[str, str], AdminState], **tags: str) -> Server:
     """Return the server line of an alive member with these tags and these manual states."""
-    view = PolicyInput(served={}, answering={}, health_score=0, overrides=manual)
+    view = PolicyInput(served={}, answering={}, health_score=0, manual_states=manual)
     return decide(table_of(record("web-1", **tags)), [NODES], view, PolicySettings(), 0.0).lines["nodes"]["web-1"]
 
 
@@ -88,7 +88,7 @@ class TestEffect:
         served = inherited_lines(running, [NODES], {})
         members = Membership()
         members.inherit(["web-1"], 0.0)
-        view = PolicyInput(served=served, answering={}, health_score=0, overrides=observed.manual.all)
+        view = PolicyInput(served=served, answering={}, health_score=0, manual_states=observed.manual.all)
         server = decide(members.table, [NODES], view, PolicySettings(), 1.0).lines["nodes"]["web-1"]
         assert (server.state, server.weight) == (state, 9)
 
@@ -140,6 +140,6 @@ def test_departure_time_of_a_server_is_kept_while_it_leaves(moments: list[tuple[
     for now, (runs, wanted) in enumerate(moments):
         running = worker(1, dict.fromkeys(runs, (0, READY)))
         servers = tuple(Server(name, 1, IPv4Address("10.0.0.1"), 80, 1, READY) for name in sorted(wanted))
-        transitions.note(Desired("digest", (Backend("nodes", servers),), ""), running, float(now))
+        transitions.update_from(Desired("digest", (Backend("nodes", servers),), ""), running, float(now))
         since = {("nodes", name): since.get(("nodes", name), float(now)) for name in runs - wanted}
         assert transitions.departed == since
