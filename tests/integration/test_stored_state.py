@@ -127,7 +127,7 @@ async def roll_a_canary_back(owner):
         rollback = Rollback(Release.of(loop.settings.services[1], ()), Sample(5, 5), Sample(50, 1))
         canaries = loop.control.steering.canaries
         await canaries.answer(json.dumps(rollback_file.fields_of({"next": rollback})).encode())
-        await canaries.take(None)
+        await canaries.on_reading(None)
 
 
 async def begin_a_deploy(owner):

@@ -199,7 +199,7 @@ class Loop:
                 record=self._record,
                 min_servers=self.min_servers,
                 own_check=self.own_check,
-                first_check=self.own_check,
+                exact_check=self.own_check,
                 steps=self.steps,
             )
         )

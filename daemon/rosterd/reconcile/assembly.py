@@ -92,7 +92,9 @@ class Dependencies:
     round_trips: RoundTrips
     record: Callable[[Outcome, float], None]
     own_check: OwnCheck = passes
-    first_check: OwnCheck = passes_exactly
+    """The daemon's health check of a server. It also tries TLS where the service has none, as a template may add it."""
+    exact_check: OwnCheck = passes_exactly
+    """The same with exactly the service's TLS settings, for first checks and connect checks."""
     min_servers: int = MIN_SERVERS
     steps: LongSteps = field(default_factory=LongSteps)
 
@@ -186,8 +188,8 @@ class ControlLoop:
         self.overdue = OverdueChecks(
             socket=deps.runtime, membership=self.membership, own_check=deps.own_check, changed=poll_at_once
         )
-        self.first_checks = FirstChecks(deps.first_check, self.wakeup.set, self._clock)
-        self.connect_checks = ConnectChecks(deps.first_check, self._wake_for_poll)
+        self.first_checks = FirstChecks(deps.exact_check, self.wakeup.set, self._clock)
+        self.connect_checks = ConnectChecks(deps.exact_check, self._wake_for_poll)
         self.unauthorized = UnauthorizedChecks(deps.runtime, self.rollout.newest.settings.proxy.state_dir, deps.writers)
 
     def _build_deciding_parts(self, feed: CounterFeed) -> None:

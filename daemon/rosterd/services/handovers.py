@@ -1,8 +1,8 @@
 """When a route passes to another service without `rosterd forget`. Pure.
 
-- The owner has only ever failed its health check, or it was deleted from the Compose project of the heir.
-- The heir has all protections of the owner.
-- A member of the heir passes its health check, which `reconcile/checks/successor_checks` finds out.
+- The owner has only ever failed its health check, or it was deleted from the Compose project of the successor.
+- The successor has all protections of the owner.
+- A member of the successor passes its health check, which `reconcile/checks/successor_checks` finds out.
 
 A service that has never had a server keeps its routes: it may be closed for a protection that it cannot get.
 """
@@ -38,10 +38,10 @@ def with_history(claims: Claims, served: Mapping[str, Collection[str]], answerin
 
 
 def possible_handovers(settlement: Settlement, deleted: Container[str], closed: Container[str]) -> Iterator[Handover]:
-    """Yield those that lack only the heir's health check. An operator has put the `closed` services in maintenance."""
+    """Yield the handovers that lack only the successor's health check. The `closed` services are in maintenance."""
     for bid in settlement.bids:
-        owner, heir = settlement.claims.get(bid.owner), settlement.claims.get(bid.service)
-        if owner is None or bid.owner in closed or (heir is not None and not heir.is_for(bid.request)):
+        owner, successor = settlement.claims.get(bid.owner), settlement.claims.get(bid.service)
+        if owner is None or bid.owner in closed or (successor is not None and not successor.is_for(bid.request)):
             continue
         if bid.request.unmet or not bid.request.protection.covers(owner.protection):
             continue
@@ -57,7 +57,7 @@ def _is_same_project(owner: StoredClaim, bid: Bid) -> bool:
 
 
 def handed_over(claims: Claims, bid: Bid) -> Claims:
-    """Return the claims in which the owner has lost what the heir asks for, and keeps the rest."""
+    """Return the claims in which the owner has lost what the successor asks for, and keeps the rest."""
     after, request = dict(claims), bid.request
     owner = after.pop(bid.owner)
     hosts = {*(route.host for route in request.routes), *request.redirects.names}
@@ -69,6 +69,8 @@ def handed_over(claims: Claims, bid: Bid) -> Claims:
         after[bid.owner] = replace(owner, routes=kept, redirects=owner.redirects._replace(names=names))
     # Free routes would go to the first role by name.
     if won := tuple(each for each in request.routes if each in owner.routes or each.host in owner.redirects.names):
-        heir = after.get(bid.service) or replace(Claim.begun_by(request), part_of=bid.share.part_of)
-        after[bid.service] = replace(heir, routes=heir.routes + won, protection=heir.protection | request.protection)
+        successor = after.get(bid.service) or replace(Claim.begun_by(request), part_of=bid.share.part_of)
+        after[bid.service] = replace(
+            successor, routes=successor.routes + won, protection=successor.protection | request.protection
+        )
     return after

@@ -92,7 +92,7 @@ class CanaryWatch:
         services = {name for each in self._canaries().values() for name in (each.name, str(each.canary_of))}
         return Interest(services, COUNT_EVERY_S, (split.TABLE,)) if services else Interest()
 
-    async def take(self, reading: Reading | None) -> None:
+    async def on_reading(self, reading: Reading | None) -> None:
         canaries = self._canaries()
         self._end_outdated(canaries)
         self._judge(canaries, reading)

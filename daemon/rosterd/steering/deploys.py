@@ -213,7 +213,7 @@ class Deploys:
             return False
         return self._around.scene().settings.proxy.deploy_fallback
 
-    async def take(self, reading: Reading | None) -> None:
+    async def on_reading(self, reading: Reading | None) -> None:
         now = self._clock()
         if reading is not None and HISTORY in reading.tables:
             self._history.note(reading.pid, reading.tables[HISTORY])

@@ -21,8 +21,8 @@ def running(failure=CheckFailure.CONNECT_TIMEOUT, *, up=False):
 def watched(seen, *readings):
     overload = Overload()
     for second, counters in enumerate(readings):
-        if overload.see(seen, [] if second else [KEY], second):
-            overload.take({KEY: counters}, second)
+        if overload.record_poll(seen, [] if second else [KEY], second):
+            overload.record_counters({KEY: counters}, second)
     return overload
 
 
@@ -49,9 +49,9 @@ def test_verdict(seen, later, is_overloaded):
 )
 def test_verdict_ends_with_time_or_another_fault(failure, now, lasts):
     overload = watched(running(), BUSY, RESPONDING)
-    overload.see(running(failure), [KEY], now)
+    overload.record_poll(running(failure), [KEY], now)
     assert bool(overload.servers) is lasts
 
 
 def test_dead_server_without_requests_is_read_once():
-    assert watched(running(), Counters()).see(running(), [], 9) == []
+    assert watched(running(), Counters()).record_poll(running(), [], 9) == []

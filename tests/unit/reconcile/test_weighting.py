@@ -99,7 +99,7 @@ def test_handover_enables_only_the_checks_that_panic_mode_switched_off() -> None
     weighting, _ = service_with_failures(ServiceSettings(name="nodes", panic_ratio=0.5), 4, failing=3)
     running = weighting._haproxy.running
     off = {name: replace(each, check_off=True) for name, each in running.backends["nodes"].items()}
-    actions = weighting.handover(replace(running, backends={"nodes": off}), 12.0)
+    actions = weighting.actions_before_stop(replace(running, backends={"nodes": off}), 12.0)
     assert [*actions] == [EnableChecks("nodes", name) for name in list(off)[:3]]
 
 

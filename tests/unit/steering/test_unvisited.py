@@ -45,7 +45,7 @@ class Balancer:
 
     def wait(self, seconds):
         self.now += seconds
-        asyncio.run(self.deploys.take(None))
+        asyncio.run(self.deploys.on_reading(None))
         return self.deploys.steer(self.scene)
 
 

@@ -75,7 +75,9 @@ class ServerUpdater:
         try:
             async with asyncio.timeout(HAND_OVER_WITHIN_S):
                 running = (await self.observer.poll(HAND_OVER_WITHIN_S)).running
-                if running is not None and (actions := tuple(self.weighting.handover(running, self.clock()))):
+                if running is None:
+                    return
+                if actions := tuple(self.weighting.actions_before_stop(running, self.clock())):
                     done, _ = await self.runtime_updater.apply(actions, running, self.observer.query)
                     self.journal.servers_changed(done, (), running.pid)
         except (ProxyError, TimeoutError) as error:

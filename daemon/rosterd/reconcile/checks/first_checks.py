@@ -61,7 +61,7 @@ class FirstChecks:
         now = self._clock()
         return {key: CheckResult(each.target, each.verdict(now)) for key, each in self._checks.items()}
 
-    def follow(self, waits: Iterable[Wait], outcome: Outcome) -> None:
+    def update_from(self, waits: Iterable[Wait], outcome: Outcome) -> None:
         """Check exactly the servers that a plan for `outcome` waits for, and forget all other checks."""
         keys = [(wait.service, wait.name) for wait in waits if wait.what == OWN_CHECK]
         services = {service.name: service for service in outcome.revision.services} if keys else {}

@@ -49,12 +49,14 @@ class OverdueChecks:
         """The servers that are down because their check is overdue."""
         return frozenset((service, name) for service, each in self._found.items() for name in each.out)
 
-    def take_lost(self) -> frozenset[ServerKey]:
+    def pop_lost(self) -> frozenset[ServerKey]:
         """Return, once, the servers whose lost check keeps them down. Only adding a server again restarts its check."""
         lost, self._lost = frozenset(self._lost), set()
         return lost
 
-    async def see(self, running: Running, revision: ConfigRevision, factors: Mapping[str, int], now: float) -> bool:
+    async def update_from(
+        self, running: Running, revision: ConfigRevision, factors: Mapping[str, int], now: float
+    ) -> bool:
         """Take a poll, and return whether the health of a server was changed. `factors` stretch check intervals."""
         self._restarts_after = {
             key: at for key, at in self._restarts_after.items() if now < at and not _is_up(running, key)

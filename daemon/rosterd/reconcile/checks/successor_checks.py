@@ -16,27 +16,27 @@ INTERVAL_S: Final = 1.0
 
 
 @dataclass(frozen=True, slots=True)
-class Heir:
+class Successor:
     """The service and the servers that a handover would make."""
 
     service: ServiceSettings
     servers: Sequence[Server]
 
 
-class HeirChecks:
-    """`may_reach` applies the policy for addresses, and `wake` is called when an heir has passed."""
+class SuccessorChecks:
+    """`may_reach` applies the policy for addresses, and `wake` is called when a successor has passed."""
 
     def __init__(self, check: OwnCheck, may_reach: Callable[[Server], bool], wake: Callable[[], object]) -> None:
         self._check, self._may_reach, self._wake = check, may_reach, wake
-        self._heirs: Mapping[Handover, Heir] = {}
+        self._successors: Mapping[Handover, Successor] = {}
         self._tasks: dict[Handover, asyncio.Task[None]] = {}
 
-    def first_passed(self, heirs: Mapping[Handover, Heir]) -> Handover | None:
-        """Check exactly these heirs from now on, and return the handover to one that has passed."""
-        self._heirs = heirs
-        for handover in self._tasks.keys() - heirs.keys():
+    def first_passed(self, successors: Mapping[Handover, Successor]) -> Handover | None:
+        """Check exactly these successors from now on, and return the handover to one that has passed."""
+        self._successors = successors
+        for handover in self._tasks.keys() - successors.keys():
             self._tasks.pop(handover).cancel()
-        for handover in heirs:
+        for handover in successors:
             if handover not in self._tasks:
                 self._tasks[handover] = asyncio.create_task(self._until_it_passes(handover))
             elif self._tasks[handover].done():
@@ -49,9 +49,9 @@ class HeirChecks:
 
     async def _until_it_passes(self, handover: Handover) -> None:
         while True:
-            heir = self._heirs[handover]
-            for server in filter(self._may_reach, heir.servers):
-                if await self._check(server, heir.service):
+            successor = self._successors[handover]
+            for server in filter(self._may_reach, successor.servers):
+                if await self._check(server, successor.service):
                     self._wake()
                     return
             await asyncio.sleep(INTERVAL_S)

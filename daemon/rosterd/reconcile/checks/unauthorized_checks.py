@@ -55,7 +55,7 @@ class UnauthorizedChecks:
         self._writer = writers.add(self._file.path, self._write, self._log_file_error)
         self.services = self._writer.load(self._file.read, frozenset())
 
-    async def see(self, running: Running, revision: ConfigRevision, now: float) -> None:
+    async def update_from(self, running: Running, revision: ConfigRevision, now: float) -> None:
         """Take a poll, and read the status of the checks that are due."""
         if revision is not self._revision:
             self._follow(revision)

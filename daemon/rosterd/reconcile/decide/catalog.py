@@ -21,7 +21,7 @@ from rosterd.members.table import EMPTY, Table
 from rosterd.model import AdminState, Member, Server, ServerKey
 from rosterd.policy import ServersByBackend
 from rosterd.policy.candidates import Ports
-from rosterd.reconcile.checks.successor_checks import Heir
+from rosterd.reconcile.checks.successor_checks import Successor
 from rosterd.reconcile.decide.claims_file import ClaimsFile
 from rosterd.reconcile.features import TrafficSteering
 from rosterd.services.claims import NOTHING, REMEMBER_S, Claims, Settlement, StoredClaim, settle
@@ -43,6 +43,19 @@ from rosterd.system.state_writer import StateWriter, StateWriters
 log = structlog.get_logger(__name__)
 
 
+@dataclass(frozen=True, slots=True)
+class _Inputs:
+    """What the services depend on, besides a revision and the claims."""
+
+    members: Table
+    served: ServersByBackend
+    now: float
+    unauthorized: frozenset[str] = frozenset()
+    """The services whose default health check gets 401."""
+    in_maintenance: frozenset[str] = frozenset()
+    """The services that `rosterd maint --service` has closed."""
+
+
 @dataclass(slots=True)
 class _Settled:
     """The last settlement under one revision, and what it was made from."""
@@ -56,7 +69,7 @@ class _Settled:
     claims: Claims | None = None
     demands: Mapping[str, Demand] | None = None
     expires_at: float | None = None
-    closed: frozenset[str] = frozenset()
+    in_maintenance: frozenset[str] = frozenset()
 
     @classmethod
     def of(cls, revision: ConfigRevision, shared: Declarers) -> _Settled:
@@ -120,10 +133,6 @@ class Catalog:
         clock: Callable[[], float],
     ) -> None:
         self._rollout, self._file, self._steering, self._steps = rollout, file, steering, steps
-        self.unauthorized = frozenset[str]()
-        """An input, which `unauthorized_checks` owns."""
-        self.in_maintenance = frozenset[str]()
-        """An input, which `daemon/maintenance` owns."""
         self._declarers = Declarers()
         self._settled: list[_Settled] = []
         self._errors: frozenset[ServiceError] = frozenset()
@@ -134,12 +143,22 @@ class Catalog:
         )
         self.claims = self._writer.load(partial(file.read, now), {})
         # The remembered services must exist before the servers that HAProxy runs in them are adopted.
-        rollout.rebind(self._revisions(EMPTY, {}, now))
+        rollout.rebind(self._revisions(_Inputs(EMPTY, {}, now)))
 
-    async def update(self, members: Table, served: ServersByBackend, now: float) -> bool:
+    async def update(
+        self,
+        members: Table,
+        served: ServersByBackend,
+        now: float,
+        *,
+        unauthorized: frozenset[str],
+        in_maintenance: frozenset[str],
+    ) -> bool:
         """Bring the services of each revision up to date; return whether those of the last good one have changed."""
+        inputs = _Inputs(members, served, now, unauthorized, in_maintenance)
         before = self._rollout.last_good_or_candidate.table
-        self._rollout.rebind(await self._steps.run(partial(self._revisions, members, served, now)))
+        revisions = await self._steps.run(partial(self._revisions, inputs))
+        self._rollout.rebind(revisions)
         applied = self._settled[0]
         self._commit(applied)
         self._note_unused_tags(applied.tags.found, members)
@@ -156,64 +175,79 @@ class Catalog:
         log.info("service.forgotten", service=name, routes=list(map(str, claim.routes)))
         return "forgotten"
 
-    def note_health(self, served: ServersByBackend, answering: Mapping[ServerKey, bool]) -> None:
+    def record_health(self, served: ServersByBackend, answering: Mapping[ServerKey, bool]) -> None:
         self.claims = with_history(self.claims, served, answering)
 
-    def heirs(self, members: Table) -> dict[Handover, Heir]:
+    def successors(self, members: Table) -> dict[Handover, Successor]:
         """Return the handovers that the last update allows, each with what has to pass a health check first."""
         known = self._settled[0]
         if known.permits is None or not known.settlement.bids or known.settlement.claims is not self.claims:
             return {}
-        heirs = {}
+        successors = {}
         for handover in possible_handovers(
-            known.settlement, removed_services(members, self.claims, DELETED), known.closed
+            known.settlement, removed_services(members, self.claims, DELETED), known.in_maintenance
         ):
             bid = handover.bid
             service = known.permits.service(bid.offer.role, bid.request)
             if isinstance(service, ServiceSettings):
                 subjects = (members.entries[name].subject for name in known.declarers.members_with(bid.offer))
                 servers = [_server_of(each, service) for each in subjects if isinstance(each, Member)]
-                heirs[handover] = Heir(effective_service(service, known.revision.settings.proxy), servers)
-        return heirs
+                successors[handover] = Successor(effective_service(service, known.revision.settings.proxy), servers)
+        return successors
 
     def hand_over(self, handover: Handover) -> None:
         self.claims = handed_over(self.claims, handover.bid)
         log.info("service.succeeded", service=handover.bid.owner, by=handover.bid.service, reason=handover.reason)
 
-    def _revisions(self, members: Table, served: ServersByBackend, now: float) -> list[ConfigRevision]:
+    def _revisions(self, inputs: _Inputs) -> list[ConfigRevision]:
         """Return the last good revision and the candidate, each with its present services."""
-        self._settled = [
-            next((known for known in self._settled if known.revision == each), None)
-            or _Settled.of(each, self._declarers)
-            for each in filter(None, (self._rollout.last_good, self._rollout.candidate))
-        ]
+        revisions = filter(None, (self._rollout.last_good, self._rollout.candidate))
+        self._settled = [self._settled_for(each) for each in revisions]
         for declarers in {each.declarers for each in self._settled if each.permits}:
-            declarers.follow(members, served, self.claims, parts_of(self.claims))
-        for each in self._settled:
-            configured = each.revision.settings.services
-            table = ServiceTable.of(configured, *self._declared(each, now))
-            table = _without_unprotected(table, each.tags, members, served)
-            table = without_closed_projects(table, each.revision.settings.policy.open_projects, members, served)
-            table = without_futile_waits(table, members, each.settlement.claims, now)
-            table = with_shared_maintenance(table, each.settlement.claims, self.in_maintenance)
-            if each.revision.settings.proxy.check_after_401 == "connect":
-                table = only_connecting(table, self.unauthorized)
-            if (table := withholding(table, self._steering.withheld_canaries(configured))) != each.revision.table:
-                each.revision = each.revision.with_services(table)
+            declarers.follow(inputs.members, inputs.served, self.claims, parts_of(self.claims))
+        for settled in self._settled:
+            table = self._service_table(settled, inputs)
+            if table != settled.revision.table:
+                settled.revision = settled.revision.with_services(table)
         return [each.revision for each in self._settled]
 
-    def _declared(self, known: _Settled, now: float) -> Iterator[Source]:
-        if known.permits is None:
+    def _settled_for(self, revision: ConfigRevision) -> _Settled:
+        """Return what is kept for a revision, or an empty settlement for a new one."""
+        for settled in self._settled:
+            if settled.revision == revision:
+                return settled
+        return _Settled.of(revision, self._declarers)
+
+    def _service_table(self, settled: _Settled, inputs: _Inputs) -> ServiceTable:
+        """Return the configured and the declared services of a revision, after each rule that changes them."""
+        settings = settled.revision.settings
+        members = inputs.members
+        table = ServiceTable.of(settings.services, *self._declared(settled, inputs))
+        table = _without_unprotected(table, settled.tags, members, inputs.served)
+        table = without_closed_projects(table, settings.policy.open_projects, members, inputs.served)
+        table = without_futile_waits(table, members, settled.settlement.claims, inputs.now)
+        table = with_shared_maintenance(table, settled.settlement.claims, inputs.in_maintenance)
+        if settings.proxy.check_after_401 == "connect":
+            table = only_connecting(table, inputs.unauthorized)
+        return withholding(table, self._steering.withheld_canaries(settings.services))
+
+    def _declared(self, settled: _Settled, inputs: _Inputs) -> Iterator[Source]:
+        """Yield the declared services as one source, if the revision permits any. Only a change settles them again."""
+        permits = settled.permits
+        if permits is None:
             return
-        claims, demands = self.claims, known.declarers.demands
-        is_due = known.expires_at is not None and now >= known.expires_at
-        if is_due or known.claims is not claims or known.demands is not demands or known.closed != self.in_maintenance:
-            known.closed = self.in_maintenance
-            known.settlement = settle(
-                *divide(claims, demands, known.permits, known.closed), known.permits, now, known.settlement
-            )
-            known.claims, known.demands, known.expires_at = claims, demands, known.settlement.expires_at
-        yield known.settlement.source(known.permits, known.declarers)
+        claims = self.claims
+        demands = settled.declarers.demands
+        has_expired = settled.expires_at is not None and inputs.now >= settled.expires_at
+        has_same_input = settled.claims is claims and settled.demands is demands
+        if has_expired or not has_same_input or settled.in_maintenance != inputs.in_maintenance:
+            settled.in_maintenance = inputs.in_maintenance
+            divided = divide(claims, demands, permits, inputs.in_maintenance)
+            settled.settlement = settle(*divided, permits, inputs.now, settled.settlement)
+            settled.claims = claims
+            settled.demands = demands
+            settled.expires_at = settled.settlement.expires_at
+        yield settled.settlement.source(permits, settled.declarers)
 
     def _commit(self, settled: _Settled) -> None:
         if settled.claims is self.claims and settled.settlement.claims is not self.claims:  # not if one was forgotten

@@ -71,7 +71,7 @@ class Guard:
         before = self._decisions.decision
         if goal.is_on_trial and before is not None:  # an edit of the holds removes servers before it is proven
             machines |= self._memory.written_off_after(before, goal.outcome.decision, goal.outcome.table)
-        await self._file.keep(machines)
+        await self._file.save(machines)
 
     def _kept_out_since(self, before: float) -> frozenset[ServerKey]:
         """Return the servers that have been held since `before`, and are out of the traffic without a manual state."""

@@ -24,7 +24,7 @@ class GuardFile:
     def read(self) -> frozenset[ServerKey]:
         return self._writer.load(self._file.read, frozenset())
 
-    async def keep(self, written_off: frozenset[ServerKey]) -> None:
+    async def save(self, written_off: frozenset[ServerKey]) -> None:
         """Write the machines if they have changed."""
         await self._writer.save(written_off)
 

@@ -47,7 +47,7 @@ class MemberUpdater:
         services = revision.table.services
         served = _ServedNames(self.decisions.served)
         self.membership.set_own_weights(revision.own_weights)
-        self.steps.note(self.membership.number_of_news(snapshot, services))
+        self.steps.note(self.membership.count_records_to_visit(snapshot, services))
         limits = revision.settings.policy
         advance = partial(self.membership.advance, snapshot, now, limits, served=served, services=services)
         self.journal.members_changed(await self.steps.run(advance))

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
+from functools import partial
 
 from rosterd.config.rollout import EditRollout
 from rosterd.model import Server
 from rosterd.policy.rules import AddressRules
 from rosterd.proxy.own_check import OwnCheck
-from rosterd.reconcile.checks.successor_checks import HeirChecks
+from rosterd.reconcile.checks.successor_checks import SuccessorChecks
 from rosterd.reconcile.checks.unauthorized_checks import UnauthorizedChecks
 from rosterd.reconcile.decide.catalog import Catalog
 from rosterd.reconcile.state.decisions import Decisions
@@ -36,20 +37,26 @@ class ServiceUpdater:
         self._decisions = decisions
         self._rollout = rollout
         self._unauthorized = unauthorized
-        self._successors = HeirChecks(own_check, self._may_reach, wake)
+        self._successors = SuccessorChecks(own_check, self._may_reach, wake)
 
     async def update(self, in_maintenance: frozenset[str], now: float) -> bool:
         """Update the services from the members, and return whether they have changed."""
         catalog = self._catalog
         members = self._membership.table
         served = self._decisions.served
-        catalog.unauthorized = self._unauthorized.services
-        catalog.in_maintenance = in_maintenance
-        catalog.note_health(served, self._haproxy.answering)
-        has_changed = await catalog.update(members, served, now)
-        while handover := self._successors.first_passed(catalog.heirs(members)):
+        update = partial(
+            catalog.update,
+            members,
+            served,
+            now,
+            unauthorized=self._unauthorized.services,
+            in_maintenance=in_maintenance,
+        )
+        catalog.record_health(served, self._haproxy.answering)
+        has_changed = await update()
+        while handover := self._successors.first_passed(catalog.successors(members)):
             catalog.hand_over(handover)
-            has_changed |= await catalog.update(members, served, now)
+            has_changed |= await update()
         return has_changed
 
     def removed(self) -> Collection[str]:

@@ -143,7 +143,7 @@ class Weighting:
         """Return in how many seconds HAProxy has to be polled at the latest; None if the weights do not care."""
         return min((seconds for each in self.weights.values() for seconds in _polls_s(each, now)), default=None)
 
-    def handover(self, running: Running, now: float) -> Iterator[Action]:
+    def actions_before_stop(self, running: Running, now: float) -> Iterator[Action]:
         """Yield the actions that leave HAProxy able to go on without the daemon."""
         for service, last in self.weights.items():
             found = running.backends.get(service, {})

@@ -40,7 +40,7 @@ class AgentListener:
     def agent_reached(self) -> None:
         now = self._clock()
         log.info("agent.reached", after_s=round(now - self._agent.reachability.since, 3))
-        self._agent.reachability.answers(now)
+        self._agent.reachability.record_response(now)
         self._metrics.agent_reached()
         self._wake("agent")
 
@@ -49,7 +49,7 @@ class AgentListener:
 
     def agent_lost(self, error: SerfError) -> None:
         now, reachability = self._clock(), self._agent.reachability
-        if not reachability.fails(now, str(error)):
+        if not reachability.record_failure(now, str(error)):
             return
         if reachability.may_still_start(now):
             log.info("agent.waiting", error=str(error))

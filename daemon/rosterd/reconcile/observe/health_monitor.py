@@ -56,8 +56,8 @@ class HealthMonitor:
         """React to checks that get 401 or hang, and schedule the poll that shows what becomes of them."""
         revision = self.rollout.last_good_or_candidate
         factors = self.decisions.check_interval_factors
-        await self.unauthorized.see(running, revision, self.clock())
-        has_set_health = await self.overdue.see(running, revision, factors, self.clock())
+        await self.unauthorized.update_from(running, revision, self.clock())
+        has_set_health = await self.overdue.update_from(running, revision, factors, self.clock())
         if has_set_health:
             self.polls.request_now(self.clock())
         elif self.overdue.next_poll_s is not None:
@@ -71,7 +71,9 @@ class HealthMonitor:
             return
         tried = {service: weights.panic_mode.tried for service, weights in self.weights().items()}
         self.history.stand_ins = self.rollout.last_good_or_candidate.stand_ins
-        changes = await self.steps.run(partial(self.history.see, running, decision.backends, now, tried, self.details))
+        changes = await self.steps.run(
+            partial(self.history.update_from, running, decision.backends, now, tried, self.details)
+        )
         if changes and newest is not None:  # a server that an edit on trial has removed is not down
             changes = tuple(without_unwanted(changes, newest.decision.backends))
         self.journal.health_changed(changes)

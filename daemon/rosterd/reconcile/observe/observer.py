@@ -243,7 +243,7 @@ class Observer:
 
     def _log_absence(self, error: ProxyError, now: float) -> None:
         reachability = self._haproxy.reachability
-        is_news = reachability.fails(now, f"{error}{STOPPING if self._is_stopping else ''}")
+        is_news = reachability.record_failure(now, f"{error}{STOPPING if self._is_stopping else ''}")
         if reachability.may_still_start(now):
             if not self._has_logged_waiting:
                 log.info("proxy.waiting", error=str(error))
@@ -275,10 +275,10 @@ class Observer:
 
     async def _look_for_overload(self, running: Running, changed: Iterable[ServerKey], now: float) -> None:
         """Read the counters of the servers that time out. Only messages use them, so an error here is ignored."""
-        if ids := self._overload.see(running, changed, now):
+        if ids := self._overload.record_poll(running, changed, now):
             with suppress(ProxyError):
                 response = await self._runtime.ask(status_question(ids[:MAX_STAT_QUERIES]))
-                self._overload.take(dict(counters_in(response)), now)
+                self._overload.record_counters(dict(counters_in(response)), now)
 
 
 def _changed_servers(before: Running | None, after: Running) -> list[ServerKey]:

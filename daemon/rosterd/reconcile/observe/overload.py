@@ -37,8 +37,8 @@ class Overload:
         self._pid = 0
         self._read_at = -inf
 
-    def see(self, running: Running, changed: Iterable[ServerKey], now: float) -> list[int]:
-        """Take a poll, and return the ids of the servers whose counters `take` needs now."""
+    def record_poll(self, running: Running, changed: Iterable[ServerKey], now: float) -> list[int]:
+        """Take a poll, and return the ids of the servers whose counters `record_counters` needs now."""
         seen = ((key, _find(running, key)) for key in (*self._suspects, *changed))
         self._suspects = {key: server.id for key, server in seen if server and _times_out(server)}
         of_worker = self._baselines if running.pid == self._pid else {}
@@ -48,7 +48,7 @@ class Overload:
         self.servers = {key: at for key, at in recent.items() if not _has_other_fault(_find(running, key))}
         return list(self._suspects.values()) if now >= self._read_at + READ_EVERY_S else []
 
-    def take(self, counters: Mapping[ServerKey, Counters], now: float) -> None:
+    def record_counters(self, counters: Mapping[ServerKey, Counters], now: float) -> None:
         """Judge the suspects by their counters. One without requests is not read again until it changes."""
         self._read_at = now
         for key in self._suspects.keys() & counters.keys():

@@ -92,7 +92,7 @@ class PlanStage:
             silence=self.observer.silence.reason,
             certificate=self.certificates.reason_to_reload(running.pid) if running else "",
             polled_at=self.observer.polled_at,
-            lost_checks=self.overdue.take_lost(),
+            lost_checks=self.overdue.pop_lost(),
             first_checks=self.first_checks.results(),
         )
 
@@ -124,4 +124,4 @@ class PlanStage:
         """Begin the first checks that the step of this pass waits for. An edit on trial has none."""
         step = planned.meanwhile if isinstance(planned.plan, Reload) else planned.plan
         waits = step.waits if isinstance(step, Runtime | Reload) else ()
-        self.first_checks.follow(waits, goal.proven or goal.outcome)
+        self.first_checks.update_from(waits, goal.proven or goal.outcome)

@@ -74,7 +74,7 @@ class HAProxyState:
         own_weights: frozenset[str] = frozenset(),
     ) -> TakenOut | None:
         """Record an observation. Return the servers that are taken out; None if nothing has changed."""
-        self.reachability.answers(now)
+        self.reachability.record_response(now)
         self.running = running = self._marked(running)
         newest = running.pid, running.structure, running.backends, template_servers, own_weights
         if newest == self._newest:

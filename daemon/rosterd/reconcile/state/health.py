@@ -163,7 +163,7 @@ class HealthHistory:
         self._open: dict[str, frozenset[str]] = {}
         """The servers of each service that have changed while their checks were tried."""
 
-    def see(
+    def update_from(
         self,
         running: Running,
         backends: tuple[Backend, ...],

@@ -67,7 +67,7 @@ class Membership:
         entries = plain(inherited.entries) | plain(known.entries)
         self.table = Table(entries, known.rules, known.unlisted | unlisted)
 
-    def number_of_news(self, snapshot: Snapshot | None, services: Iterable[TaggedService]) -> int:
+    def count_records_to_visit(self, snapshot: Snapshot | None, services: Iterable[TaggedService]) -> int:
         """Return how many records `advance` has to visit."""
         is_same_validation = self._rules_of(services) == self.table.rules
         if snapshot is None or (snapshot is self._taken and is_same_validation):

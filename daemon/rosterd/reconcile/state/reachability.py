@@ -20,12 +20,12 @@ class Reachability:
         """True if it has never responded, and the daemon has not waited long."""
         return not self.has_answered and now < self.since + STARTS_WITHIN_S
 
-    def answers(self, now: float) -> None:
+    def record_response(self, now: float) -> None:
         self.has_answered = True
         if self.error:
             self.since, self.error = now, ""
 
-    def fails(self, now: float, error: str) -> bool:
+    def record_failure(self, now: float, error: str) -> bool:
         """Note a failure, and return whether the error is new."""
         is_news = self.error != error
         if not self.error:

@@ -190,9 +190,9 @@ def test_checks_are_bounded_and_end_with_their_wait(shipped):
     async def scenario():
         woken, waits = asyncio.Event(), join.plan().waits
         checks = FirstChecks(hang, woken.set, lambda: 0.0)
-        checks.follow(waits, join.outcome)
+        checks.update_from(waits, join.outcome)
         await asyncio.sleep(0)
-        checks.follow(waits[1:], join.outcome)
+        checks.update_from(waits[1:], join.outcome)
         await asyncio.sleep(0)
         assert waits[0].name not in running
         while any(each.verdict is Verdict.PENDING for each in checks.results().values()):
@@ -213,7 +213,7 @@ def test_passed_check_expires(shipped):
     async def scenario():
         woken = asyncio.Event()
         checks = FirstChecks(passes, woken.set, lambda: now[0])
-        checks.follow(join.plan().waits, join.outcome)
+        checks.update_from(join.plan().waits, join.outcome)
         await asyncio.wait_for(woken.wait(), 30)
         return checks
 

@@ -42,7 +42,7 @@ def events(
 ) -> Sequence[Mapping[str, Any]]:
     """Return the log events of one look at HAProxy."""
     with capture_logs() as lines:
-        log_health(history.see(running(**servers), backends, now))
+        log_health(history.update_from(running(**servers), backends, now))
     return lines
 
 
@@ -180,28 +180,28 @@ def test_many_servers_that_go_down_at_once_are_one_event() -> None:
 def test_server_that_an_edit_removes_is_no_outage() -> None:
     """It leaves HAProxy while the edit is on trial, and the settings before the edit still want it."""
     history, both = HealthHistory(), wanted("a", "b")
-    history.see(running(a=UP, b=UP), both, 10)
-    changes = history.see(running(a=DOWN, b=DOWN), both, 11)
+    history.update_from(running(a=UP, b=UP), both, 10)
+    changes = history.update_from(running(a=DOWN, b=DOWN), both, 11)
     assert list(without_unwanted(changes, ())) == []
     (left,) = without_unwanted(changes, wanted("a"))
     assert [each.server for each in left.servers] == ["a"]
     assert left.went == Health(is_up=False, since=11)
     (whole,) = without_unwanted(changes, wanted())
     assert (whole.servers, whole.went) == ((), left.went), "the service stays, and has an outage"
-    history.see(running(a=UP, b=UP), both, 12)
-    assert list(without_unwanted(history.see(running(a=UP, b=DOWN), both, 13), wanted("a"))) == []
+    history.update_from(running(a=UP, b=UP), both, 12)
+    assert list(without_unwanted(history.update_from(running(a=UP, b=DOWN), both, 13), wanted("a"))) == []
 
 
 def test_failed_check_is_no_outage_while_an_ignored_check_is_on_trial() -> None:
     """In panic mode the trials go on for hours. A check that still fails when it counts again is an outage."""
     history, both, tried = HealthHistory(), wanted("a", "b"), {"nodes": frozenset("a")}
-    history.see(running(a=UP, b=UP), both, 10)
+    history.update_from(running(a=UP, b=UP), both, 10)
     down = running(a=DOWN, b=UP)
-    assert history.see(down, both, 11, tried) == ()
-    assert history.see(down, both, 12, tried) == ()
-    assert history.see(running(a=UP, b=UP), both, 13) == ()
-    assert history.see(down, both, 14, tried) == ()
-    (change,) = history.see(down, both, 15)
+    assert history.update_from(down, both, 11, tried) == ()
+    assert history.update_from(down, both, 12, tried) == ()
+    assert history.update_from(running(a=UP, b=UP), both, 13) == ()
+    assert history.update_from(down, both, 14, tried) == ()
+    (change,) = history.update_from(down, both, 15)
     assert [(each.server, each.is_up) for each in change.servers] == [("a", False)]
 
 
@@ -211,12 +211,12 @@ def test_service_goes_down_beside_others_that_stay_as_they_are() -> None:
     nodes, found = running(a=UP).backends["nodes"], list[ServiceHealthChange]()
     for now, server in (10, UP), (15, DOWN):
         shop = running(b=server).backends["nodes"]
-        found += history.see(Running("3.0", 7, "digest", {"nodes": nodes, "shop": shop}, {}), backends, now)
+        found += history.update_from(Running("3.0", 7, "digest", {"nodes": nodes, "shop": shop}, {}), backends, now)
     assert [(change.service, change.lasted_s) for change in found] == [("shop", 5)]
     assert history.services == {"nodes": Health(is_up=True, since=10), "shop": Health(is_up=False, since=15)}
     left = {("nodes", "a"): Health(is_up=True, since=10)}
     assert history.servers == {**left, ("shop", "b"): Health(is_up=False, since=15)}
-    history.see(running(a=UP), backends[:1], 20)
+    history.update_from(running(a=UP), backends[:1], 20)
     assert history.servers == left
 
 

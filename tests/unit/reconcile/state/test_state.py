@@ -52,24 +52,24 @@ class TestReachability:
     def test_time_counts_from_the_first_answer(self) -> None:
         """Later answers change nothing."""
         agent = Reachability(5.0)
-        agent.answers(6.0)
-        agent.answers(7.0)
+        agent.record_response(6.0)
+        agent.record_response(7.0)
         assert (agent.since, agent.error) == (6.0, "")
 
     def test_time_counts_from_the_first_failure(self) -> None:
         """Each new reason is reported as a change."""
         agent = Reachability(5.0)
-        agent.answers(6.0)
-        assert agent.fails(7.0, "refused")
-        assert not agent.fails(8.0, "refused")
-        assert agent.fails(9.0, "hangs")
+        agent.record_response(6.0)
+        assert agent.record_failure(7.0, "refused")
+        assert not agent.record_failure(8.0, "refused")
+        assert agent.record_failure(9.0, "hangs")
         assert (agent.since, agent.error) == (7.0, "hangs")
 
     def test_time_counts_anew_when_the_agent_answers_again(self) -> None:
         """The error is cleared."""
         agent = Reachability(5.0)
-        agent.fails(6.0, "refused")
-        agent.answers(7.0)
+        agent.record_failure(6.0, "refused")
+        agent.record_response(7.0)
         assert (agent.since, agent.error) == (7.0, "")
 
 
@@ -85,10 +85,10 @@ class TestAgentState:
         """Later failures do not prolong the time."""
         agent = AgentState(5.0)
         assert agent.stale_at(30.0) == 35.0
-        agent.reachability.answers(40.0)
+        agent.reachability.record_response(40.0)
         assert agent.stale_at(30.0) is None
-        agent.reachability.fails(500.0, "gone")
-        agent.reachability.fails(510.0, "refused")
+        agent.reachability.record_failure(500.0, "gone")
+        agent.reachability.record_failure(510.0, "refused")
         assert agent.stale_at(30.0) == 530.0
 
 

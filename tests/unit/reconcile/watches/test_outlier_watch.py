@@ -40,7 +40,7 @@ async def test_event_loop_runs_while_the_responses_of_thousands_of_servers_are_r
     )
 
     async def read() -> None:
-        await watch.take(await read_counters(HAProxySocket(tmp_path / "haproxy.sock", 86_400.0), ["nodes"]))
+        await watch.on_reading(await read_counters(HAProxySocket(tmp_path / "haproxy.sock", 86_400.0), ["nodes"]))
 
     async with await asyncio.start_unix_server(serve, tmp_path / "haproxy.sock"):
         reading, turns = asyncio.create_task(read()), 0

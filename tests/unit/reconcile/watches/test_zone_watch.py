@@ -45,7 +45,7 @@ class Agent:
 def watch_of(agent: Agent, *services: ServiceSettings, age_s: float = SETTLES_WITHIN_S) -> ZoneWatch:
     """Return the watch of a balancer in the zone eu-1 that has reached its agent for this time."""
     state, membership = AgentState(0.0), Membership()
-    state.reachability.answers(0.0)
+    state.reachability.record_response(0.0)
     state.snapshot = Snapshot(MEMBERS, 0, b"lb-1")
     membership.advance(state.snapshot, 0.0, PolicySettings(), served=EVERY_NAME, services=services)
     return ZoneWatch(

@@ -31,7 +31,7 @@ class Follower(Protocol):
     def interest(self, took_s: float, /) -> Interest:
         """`took_s` is how long its last reading took."""
 
-    async def take(self, reading: Reading | None) -> None:
+    async def on_reading(self, reading: Reading | None) -> None:
         """Called at each interval; with None if it wanted nothing, or HAProxy did not respond."""
 
 
@@ -57,7 +57,7 @@ class CounterFeed:
             if interest.services or interest.tables:
                 with contextlib.suppress(ProxyError):  # the loop reports it
                     reading = await self.read(interest.services, interest.tables, with_backends=interest.with_backends)
-            await follower.take(reading)
+            await follower.on_reading(reading)
             now = self._clock()
             took_s = now - began_at
             with contextlib.suppress(TimeoutError):

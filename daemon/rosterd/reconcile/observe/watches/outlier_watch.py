@@ -36,7 +36,7 @@ class OutlierWatch:
         every_s = min(MAX_COUNT_EVERY_S, max(COUNT_EVERY_S, ceil(took_s / MAX_COUNTING_SHARE)))
         return Interest([each.name for each in self.services() if each.error_limit], every_s)
 
-    async def take(self, reading: Reading | None) -> None:
+    async def on_reading(self, reading: Reading | None) -> None:
         services = [service for service in self.services() if service.error_limit]
         if reading is None and services:
             return  # a HAProxy that does not respond changes nothing
