@@ -13,8 +13,8 @@ healthy server at once. By the member's status:
 
 Where addresses are reused, as among containers, `stable_addresses` is false: see `hold`.
 
-A state that an operator sets on HAProxy (drain, maintenance) stays until the operator clears it there. It may outlast
-the member's absence: see `away`.
+A manual state (drain or maintenance, set on HAProxy) stays until an operator clears it there. It may outlast the
+member's absence: see `away`.
 
     inputs          what a decision depends on, besides the member table
     candidates      the server line that each member would get

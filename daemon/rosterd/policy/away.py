@@ -33,11 +33,12 @@ def away_lines(decision: Decision, table: Table, ports: Ports, view: PolicyInput
         service = services.get(key[0])
         if service is None or key in view.forgotten or _collides(line, service.name, decision, view):
             continue
-        if not _is_claimed(line, service, table, ports):
+        if not _is_address_reused(line, service, table, ports):
             fitting[key] = replace(line, tags=template_tags(line.tags, service.tags))
     newest = dict(list(fitting.items())[-MAX_AWAY_SERVERS:])
-    alone = frozenset(untracked(with_away(decision.backends, newest), view.tracked_services))
-    return {key: line for key, line in newest.items() if key not in alone}
+    backends = with_away(decision.backends, newest)
+    tracking_nothing = frozenset(untracked(backends, view.tracked_services))
+    return {key: line for key, line in newest.items() if key not in tracking_nothing}
 
 
 def with_away(backends: Iterable[Backend], away: Mapping[ServerKey, Server]) -> tuple[Backend, ...]:
@@ -52,13 +53,14 @@ def with_away(backends: Iterable[Backend], away: Mapping[ServerKey, Server]) -> 
 
 def _collides(line: Server, service: str, decision: Decision, view: PolicyInput) -> bool:
     """Return whether another server of the service has the line's name, id or endpoint."""
-    static, taken = view.template_servers.get(service, {}), decision.taken[service]
+    static = view.template_servers.get(service, {})
+    taken = decision.taken[service]
     has_its_name = line.name in decision.lines[service] or line.name in static
     has_its_id = line.id in taken.ids or line.id in static.values()
     return has_its_name or has_its_id or endpoint_of(line) in taken.endpoints
 
 
-def _is_claimed(line: Server, service: ServiceSettings, table: Table, ports: Ports) -> bool:
+def _is_address_reused(line: Server, service: ServiceSettings, table: Table, ports: Ports) -> bool:
     """Return whether an alive member shows that the line's address leads to something else now."""
     old = table.entry_of(line.name) or Entry(member_of(line.name), Status.UNSEEN, 0.0, None, None)
     neighbours = (table.entries[name] for name in table.alive_at.get(line.address, ()) if name != old.name)

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import groupby
-from operator import itemgetter
-from typing import Final, TypeAlias
+from operator import attrgetter
+from typing import Final, NamedTuple, TypeAlias
 
 from rosterd.members.table import Matching
 from rosterd.members.validation import effective_address, template_tags
@@ -46,6 +46,8 @@ from rosterd_node.shared.endpoints import HIGHEST_PORT
 
 
 class Ports:
+    """Finds the ports of a member in each service, by the rules above."""
+
     def __init__(self, services: Iterable[ServiceSettings]) -> None:
         self.matching = Matching(services)
         by_name = {service.name: service for service in self.matching.services}
@@ -53,7 +55,7 @@ class Ports:
         self.pairs = {each.name: by_name[str(each.canary_of)] for each in canaries}
         """The main service of each canary that takes requests, and the reverse."""
         self.pairs |= {str(each.canary_of): each for each in canaries}
-        self._are_alike = len({service.port for service in self.matching.services}) == 1
+        self._have_one_port = len({service.port for service in self.matching.services}) == 1
 
     def port_of(self, member: Member, service: ServiceSettings) -> int:
         """Return the port of the member's server in a service that it matches."""
@@ -67,12 +69,15 @@ class Ports:
 
     def servers_of(self, member: Member, service: ServiceSettings) -> Mapping[str, int]:
         """Return the names of the member's servers in a service that it matches, each with its port."""
-        first, count = self.port_of(member, service), self._count_of(member, service)
+        first = self.port_of(member, service)
+        count = self._port_count(member, service)
         if count is None:
             return {member.name: first}
-        return {port_name(member.name, port): port for port in range(first, min(first + count, HIGHEST_PORT + 1))}
+        end = min(first + count, HIGHEST_PORT + 1)
+        return {port_name(member.name, port): port for port in range(first, end)}
 
-    def _count_of(self, member: Member, service: ServiceSettings) -> int | None:
+    def _port_count(self, member: Member, service: ServiceSettings) -> int | None:
+        """Return the length of the member's range of ports; None if it has a single port."""
         for name in (service.name, service.declared_as) if member.service_tags else ():
             own = member.service_tags.get(name)
             if own is not None and (own.port_count is not None or own.port is not None):
@@ -83,7 +88,7 @@ class Ports:
 
     def owner_of_plain(self, member: Member, service: ServiceSettings) -> ServiceSettings | None:
         """Return the service that the member's `port` tag applies to; None if it applies to this one."""
-        if self._are_alike or member.is_listed:
+        if self._have_one_port or member.is_listed:
             return None
         first = self.matching.services_of(member.tags)[0]
         return None if first.port == service.port else first
@@ -91,55 +96,79 @@ class Ports:
 
 def moved_servers(old: Ports, new: Ports, members: Iterable[Member]) -> str:
     """Return an error if new settings would move servers by changing which service the `port` tag applies to."""
-    before = {each.name: each for each in old.matching.services}
     old_part, new_part = between_common_ends(_routing(old), _routing(new))
     edited = Matching((*old.matching.services[old_part], *new.matching.services[new_part]))
     if not edited.services:
         return ""
-    moves = [
-        (member, service, was, now)
-        for member in members
-        if member.port is not None and edited.services_of(member.tags)
-        for service in new.matching.services_of(member.tags)
-        if (known := before.get(service.name)) and known.port == service.port and known.matches(member.tags)
-        if (was := old.port_of(member, known)) != (now := new.port_of(member, service))
-    ]
+    affected = (member for member in members if member.port is not None and edited.services_of(member.tags))
+    moves = list(_moves(old, new, affected))
     if not moves:
         return ""
-    member, service, was, now = moves[0]
+    member, service, old_port, new_port = moves[0]
     more = f" (and {len(moves) - 1} more)" if moves[1:] else ""
     return (
-        f"services: this edit would move {service.name}/{member.node}{more} from port {was} to {now}, because the tag "
-        f"`port` counts for the first service that a member matches: give these members the tag "
-        f"port.{service.name}={now} to move them, or port.{service.name}={was} to keep their port, then save the file "
+        f"services: this edit would move {service}/{member.node}{more} from port {old_port} to {new_port}, because the "
+        "tag `port` counts for the first service that a member matches: give these members the tag "
+        f"port.{service}={new_port} to move them, or port.{service}={old_port} to keep their port, then save the file "
         "again"
     )
+
+
+class _Move(NamedTuple):
+    member: Member
+    service: str
+    old_port: int
+    new_port: int
+
+
+def _moves(old: Ports, new: Ports, members: Iterable[Member]) -> Iterator[_Move]:
+    """Yield the servers that get another port although `services.port` of their service is the same."""
+    old_services = {each.name: each for each in old.matching.services}
+    for member in members:
+        for service in new.matching.services_of(member.tags):
+            before = old_services.get(service.name)
+            if not before or before.port != service.port or not before.matches(member.tags):
+                continue
+            old_port = old.port_of(member, before)
+            new_port = new.port_of(member, service)
+            if old_port != new_port:
+                yield _Move(member, service.name, old_port, new_port)
+
+
+class _Listed(NamedTuple):
+    """A service with its position in the settings."""
+
+    position: int
+    service: ServiceSettings
 
 
 def ambiguous_ports(services: Iterable[ServiceSettings]) -> Iterator[str]:
     """Yield a warning for each service in which the tag `port` counts for only some of the members."""
     matching = Matching(services)
-    earlier: dict[tuple[str, str], dict[int, list[tuple[int, ServiceSettings]]]] = {}  # by tag and port
-    for number, service in enumerate(matching.services):
+    earlier: dict[tuple[str, str], dict[int, list[_Listed]]] = {}  # by tag and port
+    for position, service in enumerate(matching.services):
         tags = service.match.items()
         if tags and matching.services_of(service.match)[0] is service:  # no earlier one has all of its members
             by_port = (each for tag in tags for each in earlier.get(tag, {}).items())
-            others = (each for port, some in by_port if port != service.port for each in some)
-            if found := min((each for each in others if _overlap(each[1], service)), key=itemgetter(0), default=None):
+            at_other_ports = (each for port, listed in by_port if port != service.port for each in listed)
+            overlapping = (each for each in at_other_ports if _overlap(each.service, service))
+            if first := min(overlapping, key=attrgetter("position"), default=None):
                 yield (
                     f"services: in {service.name}, the tag `port` counts only for members that do not match "
-                    f"{found[1].name}: give the members the tag port.{service.name}"
+                    f"{first.service.name}: give the members the tag port.{service.name}"
                 )
         for tag in tags:
-            earlier.setdefault(tag, {}).setdefault(service.port, []).append((number, service))
+            earlier.setdefault(tag, {}).setdefault(service.port, []).append(_Listed(position, service))
 
 
 def _overlap(one: ServiceSettings, other: ServiceSettings) -> bool:
+    """Return whether two services match on a common tag, and one member can match both."""
     shared = one.match.keys() & other.match.keys()
     return bool(shared) and all(one.match[tag] == other.match[tag] for tag in shared)
 
 
 def _routing(ports: Ports) -> list[tuple[str, object, int]]:
+    """Return those settings of each service that decide where the tag `port` applies."""
     return [(each.name, each.match, each.port) for each in ports.matching.services]
 
 
@@ -150,12 +179,12 @@ def _routing(ports: Ports) -> list[tuple[str, object, int]]:
 class Candidate:
     """A server that may be served, and the hold that keeps it; `hold` is None for an alive member.
 
-    `as_last` is the undrained form of a server that its tag drains, used if it is the last healthy one.
+    If its tag drains the server, `undrained` is how it was before. That is used if it is the last healthy one.
     """
 
     server: Server
     hold: Held | None = None
-    as_last: Candidate | None = None
+    undrained: Candidate | None = None
 
     @property
     def why(self) -> str:
@@ -194,8 +223,8 @@ def candidates(
 ) -> Iterator[Candidate]:
     """Yield those of the named servers that may be served, ordered by name.
 
-    Only one that an alive member asks for, or that has a line in the service, can be among them. Each port of a range
-    goes on from here like a member of its own.
+    A candidate is a server that an alive member asks for, or that has a line in the service. From here on, each port
+    of a range is treated like a member of its own.
     """
     served = holding.view.served.get(service.name, {})
     for member, its_names in groupby(sorted(names), member_of):
@@ -203,9 +232,10 @@ def candidates(
             continue
         wanted = _wanted_ports(entry, service, ports)
         for name in its_names:
-            of_server = entry if name == member else replace(entry, name=name)
-            if (found := _candidate(of_server, service, served.get(name), holding, wanted.get(name))) is not None:
-                yield found
+            server_entry = entry if name == member else replace(entry, name=name)
+            candidate = _candidate(server_entry, service, served.get(name), holding, wanted.get(name))
+            if candidate is not None:
+                yield candidate
 
 
 def _wanted_ports(entry: Entry, service: ServiceSettings, ports: Ports) -> Mapping[str, int]:
@@ -217,11 +247,14 @@ def _wanted_ports(entry: Entry, service: ServiceSettings, ports: Ports) -> Mappi
 def _candidate(
     entry: Entry, service: ServiceSettings, line: Server | None, holding: HoldRules, port: int | None
 ) -> Candidate | None:
-    """`entry` has the name of the server, and `port` is None unless its member asks for it."""
+    """Return the candidate for one server, by its member's status; None if it may not be served.
+
+    `entry` has the name of the server, and `line` is its last line. `port` is None unless its member asks for it.
+    """
     match entry.status, entry.subject:
         case Status.ALIVE, Member() as member if port is not None:
             server = _line(entry.name, member, service, line, port)
-            return Candidate(server, as_last=_as_last(server, line, holding.of_drained(entry)))
+            return Candidate(server, undrained=_undrained(server, line, holding.of_drained(entry)))
         case _ if line is None or holding.has_never_passed(entry):
             return None  # there is nothing to hold: most members that left, and servers that never passed a check
         case _, Member() as member if RETIRED in member.tags or service.turns_away(member.tags):
@@ -235,7 +268,7 @@ def _candidate(
         case _:
             return Candidate(_with_tags(line, entry.subject, service), holding.of_left(entry))
     server = _held_line(entry.subject, service, line)
-    return Candidate(server, hold, as_last=_as_last(server, line, holding.of_drained(entry)))
+    return Candidate(server, hold, undrained=_undrained(server, line, holding.of_drained(entry)))
 
 
 def _held_line(subject: Member | Quarantined | None, service: ServiceSettings, line: Server) -> Server:
@@ -258,7 +291,8 @@ def _with_tags(line: Server, subject: Member | Quarantined | None, service: Serv
     """Add the member's template tags and node, which a line inherited from HAProxy lacks."""
     if not isinstance(subject, Member):
         return line
-    tags, node_tag = template_tags(subject.tags, service.tags), _node_tag(subject)
+    tags = template_tags(subject.tags, service.tags)
+    node_tag = _node_tag(subject)
     if (tags, node_tag) == (line.tags, line.node_tag):
         return line
     return replace(line, tags=tags, node_tag=node_tag)
@@ -268,7 +302,7 @@ def _node_tag(member: Member) -> str:
     return "" if member.node == member.name else member.node
 
 
-def _as_last(server: Server, line: Server | None, hold: Held) -> Candidate | None:
+def _undrained(server: Server, line: Server | None, hold: Held) -> Candidate | None:
     """Return the server as it was before `state=drain`; None if it had no traffic to lose."""
     if server.state is not AdminState.DRAIN or line is None or line.weight == 0 or line.endpoint != server.endpoint:
         return None
@@ -312,15 +346,17 @@ class InUse:
         servers = tuple(servers)
         return cls({endpoint_of(each): each.name for each in servers}, {each.id: each.name for each in servers})
 
-    def after(self, left: Collection[Server], came: Collection[Server]) -> InUse:
-        """Return the updated index. A changed server is in both: in `left` as it was, in `came` as it is."""
+    def after(self, removed: Collection[Server], added: Collection[Server]) -> InUse:
+        """Return the updated index. A changed server is in both: in `removed` as it was, in `added` as it is."""
+        new_endpoints = {endpoint_of(each): each.name for each in added}
+        new_ids = {each.id: each.name for each in added}
         return InUse(
-            with_changes(self.endpoints, {endpoint_of(each): each.name for each in came}, map(endpoint_of, left)),
-            with_changes(self.ids, {each.id: each.name for each in came}, [each.id for each in left]),
+            with_changes(self.endpoints, new_endpoints, map(endpoint_of, removed)),
+            with_changes(self.ids, new_ids, [each.id for each in removed]),
         )
 
 
-NOTHING: Final = InUse({}, {})
+NOTHING_IN_USE: Final = InUse({}, {})
 
 
 def endpoint_of(server: Server) -> tuple[int, int]:
@@ -343,7 +379,7 @@ class OtherServers:
     answering: int = 0
     unchecked: int = 0
     failing: int = 0
-    taken: InUse = NOTHING
+    taken: InUse = NOTHING_IN_USE
     names: frozenset[str] = frozenset()
 
     @property
@@ -358,7 +394,7 @@ class OtherServers:
     def have_id(self, number: int) -> bool:
         return self._include(self.taken.ids.get(number))
 
-    def have_place_of(self, server: Server) -> bool:
+    def have_endpoint_of(self, server: Server) -> bool:
         return self._include(self.taken.endpoints.get(endpoint_of(server)))
 
     def _include(self, name: str | None) -> bool:
@@ -386,4 +422,4 @@ class OtherServers:
 
 
 NO_OTHERS = OtherServers()
-"""For a full decision."""
+"""A full decision leaves no server alone."""

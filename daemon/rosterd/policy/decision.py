@@ -42,7 +42,7 @@ class Decision:
 
     `guard` is why the isolation guard is engaged, empty if it is not. `guard_overridden` is why it would be without the
     operator's override. `review_at` is when time alone may change the decision, None if it cannot.
-    `trusts_checks` is whether the engaged guard lets dead servers go.
+    `trusts_checks` is whether the engaged guard lets dead servers go; see `hold.can_trust_checks`.
     """
 
     backends: tuple[Backend, ...]
@@ -61,6 +61,7 @@ class Decision:
 
     @cached_property
     def holds(self) -> Mapping[str, Mapping[str, Held]]:
+        """`held`, by service and name."""
         found: dict[str, dict[str, Held]] = {}
         for hold in self.held:
             found.setdefault(hold.service, {})[hold.name] = hold
@@ -98,7 +99,7 @@ class Decision:
         return {backend.service: backend for backend in self.backends}
 
     def with_caches_from(self, past: Decision, taken: Mapping[str, InUse]) -> Decision:
-        """Fill the caches from the past decision, since computing them would visit all servers."""
+        """Fill the cached properties from the past decision, since computing them would visit all servers."""
         vars(self)["taken"] = taken
         if self.held is past.held:
             vars(self).update(holds=past.holds, last_resort_holds=past.last_resort_holds)
@@ -113,17 +114,19 @@ NO_DECISION: Final = Decision((), (), (), (), guard="", guard_overridden="", rev
 def decide(
     table: Table, services: Iterable[ServiceSettings], view: PolicyInput, limits: PolicySettings, now: float
 ) -> Decision:
+    """Make a full decision: pass every member through the rules of every service that it matches."""
     ports = Ports(services)
     reason = isolation(table, view, limits)
     guarded = bool(reason) and not view.guard_overridden
     trusts = guarded and can_trust_checks(table, view, limits)
     rules = Rules(table=table, view=view, limits=limits, now=now, ports=ports, guarded=guarded, trusts_checks=trusts)
-    matching = _wanted_by_service(table, ports)
+    wanted = _wanted_by_service(table, ports)
     backends: list[Backend] = []
     held: list[Held] = []
     exclusions: list[Exclusion] = []
     for service in ports.matching.services:
-        names = dict.fromkeys((*matching.get(service.name, ()), *view.served.get(service.name, ())))
+        served = view.served.get(service.name, ())
+        names = dict.fromkeys((*wanted.get(service.name, ()), *served))
         result = rules.apply(service, names)
         backends.append(Backend(service.name, result.servers))
         held += result.held
@@ -154,16 +157,17 @@ def _wanted_by_service(table: Table, ports: Ports) -> Mapping[str, Sequence[str]
 def _without_untracked(decision: Decision, rules: Rules) -> Decision:
     """Return the decision without the servers that would track one that is not served."""
     view = rules.view
-    alone = frozenset(untracked(decision.backends, view.tracked_services))
-    if not alone:
+    tracking_nothing = frozenset(untracked(decision.backends, view.tracked_services))
+    if not tracking_nothing:
         return decision
-    kept = {(hold.service, hold.name) for hold in decision.held}
-    held = tuple(hold for hold in decision.held if (hold.service, hold.name) not in alone)
+    were_held = {(hold.service, hold.name) for hold in decision.held}
+    held = tuple(hold for hold in decision.held if (hold.service, hold.name) not in tracking_nothing)
+    barred = [_barred_by_tracking(key, view) for key in sorted(tracking_nothing - were_held)]
     return replace(
         decision,
-        backends=tuple(_without(backend, alone) for backend in decision.backends),
+        backends=tuple(_without(backend, tracking_nothing) for backend in decision.backends),
         held=held,
-        exclusions=(*decision.exclusions, *(_barred_by_tracking(key, view) for key in sorted(alone - kept))),
+        exclusions=(*decision.exclusions, *barred),
         review_at=next_end(held, decision.exclusions, rules.limits, rules.now),
     )
 
@@ -179,5 +183,6 @@ def _without(backend: Backend, keys: Container[ServerKey]) -> Backend:
 
 
 def _quarantined(table: Table) -> tuple[Quarantined, ...]:
-    here = (table.entries[name] for name in sorted(table.entries) if table.entries[name].status is not Status.LEFT)
-    return tuple(entry.subject for entry in here if isinstance(entry.subject, Quarantined))
+    entries = (table.entries[name] for name in sorted(table.entries))
+    not_left = (entry for entry in entries if entry.status is not Status.LEFT)
+    return tuple(entry.subject for entry in not_left if isinstance(entry.subject, Quarantined))

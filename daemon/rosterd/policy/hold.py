@@ -1,6 +1,6 @@
 """Holds: servers that keep their line although their member is not alive, or has invalid tags.
 
-Each kind of hold has its own timeout. After it the server is a spare, and stays only if `rules.Minimum` needs it.
+Each kind of hold has its own timeout. After it the server is a last resort: it stays only if `rules.Minimum` needs it.
 
 The isolation guard: this balancer is probably cut off while the local agent reports a bad health score or does not
 respond, or while more than `guard_failed_ratio` of a service's servers (at least two) are failed or unseen. Holds of
@@ -33,14 +33,17 @@ from rosterd.policy.exclusions import Exclusion
 from rosterd.policy.inputs import PolicyInput
 from rosterd.settings import PolicySettings
 
+LOST = (Status.FAILED, Status.UNSEEN)
+"""The member is gone without having said so. A tuple: it is searched thousands of times, and an enum hashes slowly."""
+
 QUARANTINED = "quarantined"
 """The member is alive and invalid."""
 
 OVERDUE = "overdue"
-"""The hold has expired; the server is a spare."""
+"""The hold has expired; the server is a last resort."""
 
 LEFT = "left"
-"""The member has left, or its tags no longer match the service; the server is a spare."""
+"""The member has left, or its tags no longer match the service; the server is a last resort."""
 
 ENABLED = "enabled"
 """The member has left with a manual state, which an operator has ended since. It is held like a failed one."""
@@ -82,12 +85,13 @@ class HoldRules:
     trusts_checks: bool
 
     def is_forgotten(self, entry: Entry) -> bool:
+        """Return whether the hold has been ended early: see `GuardMemory.forget`."""
         return entry.status is not Status.ALIVE and (self.service, entry.name) in self.view.forgotten
 
     def is_expected(self, entry: Entry) -> bool:
         """Return whether the member may return: it has not said that it leaves, or an operator has enabled it since."""
         is_enabled = entry.status is not Status.ALIVE and (self.service, entry.name) in self.view.enabled
-        return entry.status in AWAY or is_enabled
+        return entry.status in LOST or is_enabled
 
     def has_never_passed(self, entry: Entry) -> bool:
         """Return whether the server's check fails and never passed: then a hold has no traffic to keep."""
@@ -102,18 +106,24 @@ class HoldRules:
         return True
 
     def of_quarantined(self, entry: Entry) -> Held:
-        """The hold does not expire while the agent is unreachable: the tags may have been corrected meanwhile."""
+        """Return the hold of a member with invalid tags.
+
+        It does not expire while the agent is unreachable: the tags may have been corrected meanwhile.
+        """
         since = entry.since if entry.unfit_since is None else entry.unfit_since
         is_over = self.view.agent_answers and self.now >= since + self.limits.quarantine_hold_s
         return Held(self.service, entry.name, since, OVERDUE if is_over else QUARANTINED)
 
     def of_expected(self, entry: Entry) -> Held:
-        """The hold begins anew when an operator enables the server."""
-        since = max(entry.since, self.view.enabled.get((self.service, entry.name), entry.since))
-        until = self._guarded_until(entry)
-        if not self._keeps(entry, since) or (until is not None and self.now >= until):
+        """Return the hold of a member that may return. It begins anew when an operator enables the server."""
+        enabled_at = self.view.enabled.get((self.service, entry.name), entry.since)
+        since = max(entry.since, enabled_at)
+        guarded_until = self._guarded_until(entry)
+        has_guard_let_go = guarded_until is not None and self.now >= guarded_until
+        if not self._hold_lasts(entry, since) or has_guard_let_go:
             return Held(self.service, entry.name, since, OVERDUE)
-        return Held(self.service, entry.name, since, entry.status.value if entry.status in AWAY else ENABLED, until)
+        why = entry.status.value if entry.status in LOST else ENABLED
+        return Held(self.service, entry.name, since, why, guarded_until)
 
     def of_left(self, entry: Entry) -> Held:
         """Return the hold of a member that leaves, has left, or has tags that no longer match the service."""
@@ -123,12 +133,13 @@ class HoldRules:
         return Held(self.service, entry.name, entry.since, DRAINED)
 
     def _guarded_until(self, entry: Entry) -> float | None:
+        """Return when the guard lets a dead server go; None if it is not down, or checks are not trusted."""
         down_since = self.view.down_since.get((self.service, entry.name))
         if down_since is None or not self.trusts_checks:
             return None
         return max(entry.since + self.limits.max_hold_s, down_since + self.limits.hold_s)
 
-    def _keeps(self, entry: Entry, since: float) -> bool:
+    def _hold_lasts(self, entry: Entry, since: float) -> bool:
         if not self.limits.stable_addresses:
             return not self.may_be_reused(entry)
         if (self.service, entry.name) in self.view.unreachable:
@@ -157,15 +168,12 @@ def end_of(hold: Held, limits: PolicySettings, *, answers: bool, guarded: bool =
 
 def next_end(held: Sequence[Held], exclusions: Iterable[Exclusion], limits: PolicySettings, now: float) -> float | None:
     """Return the earliest future expiry, if any. Changes of health trigger a decision by themselves."""
-    spans = {QUARANTINED: (limits.quarantine_hold_s,), OVERDUE: (), LEFT: (), DRAINED: ()}
+    durations = {QUARANTINED: (limits.quarantine_hold_s,), OVERDUE: (), LEFT: (), DRAINED: ()}
     usual = (limits.hold_s, limits.max_hold_s)
-    ends = [hold.since + span for hold in held for span in spans.get(hold.why, usual)]
+    ends = [hold.since + duration for hold in held for duration in durations.get(hold.why, usual)]
     ends += [hold.guarded_until for hold in held if hold.guarded_until is not None]
-    return min((end for end in (*ends, *(each.until for each in exclusions)) if now < end < math.inf), default=None)
-
-
-AWAY = (Status.FAILED, Status.UNSEEN)
-"""A tuple, because it is compared thousands of times, and the hash of an enum is slow."""
+    ends += [each.until for each in exclusions]
+    return min((end for end in ends if now < end < math.inf), default=None)
 
 
 def isolation(
@@ -180,19 +188,21 @@ def isolation(
     if view.health_score >= limits.guard_health_score:
         return f"the local agent's health score is {view.health_score}"
     lost = _lost_servers(table, view, view.served if suspects is None else suspects)
-    away = {service: view.count_for_guard(service, names) for service, names in lost.items()}
-    if any(away.values()) and not view.agent_answers:
-        return "the local agent does not answer"
-    keys = ((service, name) for service in lost for name in lost[service])
-    if any(away.values()) and all(key in view.manual_states or key in view.long_out for key in keys):
-        return ""
+    lost_machines = {service: view.count_for_guard(service, names) for service, names in lost.items()}
+    if any(lost_machines.values()):
+        if not view.agent_answers:
+            return "the local agent does not answer"
+        keys = ((service, name) for service in lost for name in lost[service])
+        if all(key in view.manual_states or key in view.long_out for key in keys):
+            return ""  # none of them gets traffic, so the guard has nothing to protect
     written_off = Counter(service for service, _ in view.written_off)
-    for service in view.served if written_off else away:
+    for service in view.served if written_off else lost_machines:
         removed = written_off[service]
-        number = away.get(service, 0) + removed
-        if number >= 2 and _are_many(number, removed, service, view, limits.guard_failed_ratio):
-            total = view.count_for_guard(service, view.served[service]) + removed
-            has_ranges = len(members_of(view.served[service])) < len(view.served[service])
+        number = lost_machines.get(service, 0) + removed
+        if number >= 2 and _exceeds_ratio(number, removed, service, view, limits.guard_failed_ratio):
+            lines = view.served[service]
+            total = view.count_for_guard(service, lines) + removed
+            has_ranges = len(members_of(lines)) < len(lines)
             return f"{number} of {total} {'machines' if has_ranges else 'servers'} of {service} are failed or unseen"
     return ""
 
@@ -212,17 +222,18 @@ def can_trust_checks(table: Table, view: PolicyInput, limits: PolicySettings) ->
 
 def _lost_servers(table: Table, view: PolicyInput, suspects: Mapping[str, Iterable[str]]) -> Mapping[str, list[str]]:
     """Return the servers of each service whose members are failed or unseen."""
-    entries, found = plain(table.entries), dict[str, list[str]]()
+    entries = plain(table.entries)
+    found: dict[str, list[str]] = {}
     for service in filter(suspects.__contains__, view.served):
         served = plain(view.served[service])
-        of_servers = ((name, entries.get(member_of(name))) for name in suspects[service] if name in served)
-        found[service] = [name for name, entry in of_servers if entry is not None and entry.status in AWAY]
+        with_entries = ((name, entries.get(member_of(name))) for name in suspects[service] if name in served)
+        found[service] = [name for name, entry in with_entries if entry is not None and entry.status in LOST]
     return found
 
 
-def _are_many(number: int, removed: int, service: str, view: PolicyInput, most: float) -> bool:
-    """Return whether so many servers are more than the ratio `most` of a service, with its `removed` ones."""
+def _exceeds_ratio(number: int, removed: int, service: str, view: PolicyInput, ratio: float) -> bool:
+    """Return whether `number` machines are more than `ratio` of a service, whose `removed` ones count too."""
     lines = view.served[service]
-    # Among thousands, the first ones are usually enough to know that there are enough others.
-    first = islice(lines, int(number / most) + 1) if most else lines
-    return all(number > most * (view.count_for_guard(service, names) + removed) for names in (first, lines))
+    # Among thousands, counting the first few usually shows that the ratio is not exceeded.
+    first = islice(lines, int(number / ratio) + 1) if ratio else lines
+    return all(number > ratio * (view.count_for_guard(service, names) + removed) for names in (first, lines))

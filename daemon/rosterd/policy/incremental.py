@@ -1,7 +1,7 @@
 """Derives the next decision from the last one when few members join, leave, fail or change their tags.
 
 A full decision passes every member through every rule. Here only the changed members pass, and those that are excluded,
-spare or in a manual state. Of all other servers the rules know only how many there are and how many are healthy.
+a last resort or in a manual state. Of all other servers the rules know only their number, and how many are healthy.
 
 - The result equals that of `decide`. Where that is not certain it is None, and the caller calls `decide`.
 - A hold is not examined again until it expires or its server's health, its member or the guard changes: half of a
@@ -47,45 +47,62 @@ def decide_changes(
     `limits` are those of the past decision.
     """
     edited = _edited_services(past.ports, ports)
-    if edited is None or not _has_same_basis(past, view, {each.name for each in edited}):
+    if edited is None or not _continues_past(past, view, {each.name for each in edited}):
         return None
+
+    # Find the servers to decide again.
     changed = changed_names(past.table, table)
     if edited:
         changed = changed.union(*matching_members(table.entries, Matching(edited)).values())
     addresses = {address for name in changed if (address := alive_address(table.entries.get(name))) is not None}
-    neighbours = changed.union(*(table.alive_at[address] for address in addresses))
-    matches = _matches(past, table, ports, view, neighbours)
-    known = chain(_special(past, view), _held_at(past.decision, addresses), _known_in(past.decision, edited))
-    concerned = _by_service(chain(known, matches))
+    with_neighbours = changed.union(*(table.alive_at[address] for address in addresses))
+    concerned = _by_service(
+        chain(
+            _always_examined(past, view),
+            _held_at(past.decision, addresses),
+            _servers_in(past.decision, edited),
+            _wanted_by_changed(past, table, ports, view, with_neighbours),
+        )
+    )
+
+    # A change of the guard concerns every hold.
     reason = isolation(table, view, limits, _with_held(concerned, past.decision))
     guarded = bool(reason) and not view.guard_overridden
     trusts = guarded and can_trust_checks(table, view, limits)
     is_same_guard = (guarded, trusts) == (bool(past.decision.guard), past.decision.trusts_checks)
-    for key in _ended_holds(past, view, changed, now, is_same_guard=is_same_guard):
-        concerned.setdefault(key[0], set()).add(key[1])
-    for key in list(_ports_beside_held(past.decision, concerned)):
-        concerned[key[0]].add(key[1])
+    for service_name, name in _holds_to_review(past, view, changed, now, is_same_guard=is_same_guard):
+        concerned.setdefault(service_name, set()).add(name)
+    for service_name, name in list(_ports_beside_held(past.decision, concerned)):
+        concerned[service_name].add(name)
+
     rules = Rules(table=table, view=view, limits=limits, now=now, ports=ports, guarded=guarded, trusts_checks=trusts)
-    earlier = replace(rules, table=past.table, view=past.view)
-    if any(rules.minimum_of(each) != earlier.minimum_of(each) for each in ports.pairs.values()):
+    past_rules = replace(rules, table=past.table, view=past.view)
+    # The minimum of a canary and of its main service depends on the servers of the other one.
+    if any(rules.minimum_of(each) != past_rules.minimum_of(each) for each in ports.pairs.values()):
         return None
+
     backends, taken = _backends_of(past, ports)
-    full, results = past.decision.left_out, list[ServiceDecision]()
-    for place, service in enumerate(ports.matching.services):
-        if service.name not in concerned and service.name not in full:
+    left_out = past.decision.left_out
+    results: list[ServiceDecision] = []
+    for index, service in enumerate(ports.matching.services):
+        if service.name not in concerned and service.name not in left_out:
             continue
-        backend, before = backends[place], taken[service.name]
+        backend = backends[index]
+        in_use = taken[service.name]
         names = concerned.setdefault(service.name, set())
         try:
-            results.append(result := _decide_service(rules, service, names, backend, before, full.get(service.name)))
+            result = _decide_service(rules, service, names, backend, in_use, left_out.get(service.name))
         except NeedsFullDecision:
             return None
-        backends[place], taken[service.name] = _after(backend, before, names, result.servers)
-    held = _held_after(past.decision, backends, concerned, tuple(hold for result in results for hold in result.held))
+        results.append(result)
+        backends[index], taken[service.name] = _updated_backend(backend, in_use, names, result.servers)
+
+    new_holds = tuple(hold for result in results for hold in result.held)
+    held = _held_after(past.decision, backends, concerned, new_holds)
     exclusions = tuple(chain.from_iterable(result.exclusions for result in results))
     if exclusions == past.decision.exclusions:
         exclusions = past.decision.exclusions  # later stages compare by identity
-    return replace(
+    decision = replace(
         past.decision,
         backends=tuple(backends),
         held=held,
@@ -95,24 +112,31 @@ def decide_changes(
         guard_overridden="" if guarded else reason,
         trusts_checks=trusts,
         review_at=_review_at(past.decision, held, exclusions, limits, now),
-    ).with_caches_from(past.decision, taken)
+    )
+    return decision.with_caches_from(past.decision, taken)
 
 
 def _edited_services(old: Ports, new: Ports) -> list[ServiceSettings] | None:
-    """Return the services that only one side has in this form; None if their order or the canaries have changed."""
+    """Return the added, removed and changed services; None if the order of the others or the canaries have changed.
+
+    A changed service is there twice: as it was, and as it is.
+    """
     if old is new:
         return []
-    before, after = ({each.name: each for each in side.matching.services} for side in (old, new))
-    kept = {name: None for name, each in after.items() if (known := before.get(name)) is each or known == each}
-    if old.pairs != new.pairs or list(kept) != [name for name in before if name in kept]:
+    before = {each.name: each for each in old.matching.services}
+    after = {each.name: each for each in new.matching.services}
+    unchanged = {name: None for name, each in after.items() if (known := before.get(name)) is each or known == each}
+    old_order = [name for name in before if name in unchanged]
+    if old.pairs != new.pairs or list(unchanged) != old_order:
         return None
-    return [each for side in (before, after) for name, each in side.items() if name not in kept]
+    return [each for side in (before, after) for name, each in side.items() if name not in unchanged]
 
 
-def _known_in(decision: Decision, services: Iterable[ServiceSettings]) -> Iterator[ServerKey]:
-    """Yield the members that these services serve, or have no room for."""
-    for name in (each.name for each in services):
-        yield from ((name, each) for each in chain(decision.lines.get(name, ()), decision.left_out.get(name, ())))
+def _servers_in(decision: Decision, services: Iterable[ServiceSettings]) -> Iterator[ServerKey]:
+    """Yield the servers that these services have, or have no room for."""
+    for service in services:
+        for name in chain(decision.lines.get(service.name, ()), decision.left_out.get(service.name, ())):
+            yield service.name, name
 
 
 def _backends_of(past: Past, ports: Ports) -> tuple[list[Backend], dict[str, InUse]]:
@@ -125,7 +149,7 @@ def _backends_of(past: Past, ports: Ports) -> tuple[list[Backend], dict[str, InU
     return backends, {each.service: decision.taken.get(each.service) or InUse.of(()) for each in backends}
 
 
-def _has_same_basis(past: Past, view: PolicyInput, edited: set[str]) -> bool:
+def _continues_past(past: Past, view: PolicyInput, edited: set[str]) -> bool:
     """Return whether the input continues the past decision, and nothing has changed that affects all servers."""
     before = past.view
     old_static, static = before.template_servers, view.template_servers
@@ -146,18 +170,19 @@ def _by_service(keys: Iterable[ServerKey]) -> dict[str, set[str]]:
 
 
 def _with_held(concerned: Mapping[str, set[str]], decision: Decision) -> Mapping[str, Iterable[str]]:
+    """Return the concerned and the held servers by service: only their members can be failed or unseen."""
     services = decision.holds.keys() | concerned.keys()
     return {each: decision.holds.get(each, {}).keys() | concerned.get(each, set()) for each in services}
 
 
-def _special(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
-    """Yield the servers that each decision examines again: spare, excluded, unreachable, or set by an operator."""
+def _always_examined(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
+    """Yield the servers that each decision examines: last resorts, excluded, unreachable, or set by an operator."""
     decision = past.decision
     yield from ((hold.service, hold.name) for hold in decision.last_resort_holds)
     for category, exclusions in decision.excluded.items():
-        for each in (
-            () if category is Category.FULL else exclusions
-        ):  # `_decide_service` decides when to look at those again
+        if category is Category.FULL:
+            continue  # `_decide_service` decides when to examine those again
+        for each in exclusions:
             yield each.service, each.name
             if each.by:
                 yield each.service, each.by
@@ -174,32 +199,38 @@ def _special(past: Past, view: PolicyInput) -> Iterator[ServerKey]:
 
 def _held_at(decision: Decision, addresses: Collection[Address]) -> Iterator[ServerKey]:
     """Yield the held servers at addresses that another member may have taken over."""
-    for hold in decision.held if addresses else ():
+    if not addresses:
+        return
+    for hold in decision.held:
         if decision.lines[hold.service][hold.name].address in addresses:
             yield hold.service, hold.name
 
 
-def _ended_holds(
+def _holds_to_review(
     past: Past, view: PolicyInput, changed: Iterable[str], now: float, *, is_same_guard: bool
 ) -> Iterable[ServerKey]:
     """Return the held servers whose hold may have expired or changed its kind."""
-    decision, before = past.decision, past.view
-    is_same_time = decision.review_at is None or now < decision.review_at
-    if not is_same_time or not is_same_guard or before.agent_answers != view.agent_answers:
+    decision = past.decision
+    before = past.view
+    is_review_due = decision.review_at is not None and now >= decision.review_at
+    if is_review_due or not is_same_guard or before.agent_answers != view.agent_answers:
         return [(hold.service, hold.name) for hold in decision.held]
-    holding = [backend for backend in decision.backends if backend.service in decision.holds] if decision.held else []
-    of_changed = ((each.service, name) for each in holding for member in changed for name in each.names_of(member))
-    found = [(service, name) for service, name in of_changed if name in decision.holds[service]]
-    healths = changed_keys(before.answering, view.answering) | changed_keys(before.down_since, view.down_since)
-    return [*found, *((service, name) for service, name in healths if name in decision.holds.get(service, ()))]
+    holds = decision.holds
+    with_holds = [backend for backend in decision.backends if backend.service in holds] if holds else []
+    of_changed = ((each.service, name) for each in with_holds for member in changed for name in each.names_of(member))
+    changed_health = changed_keys(before.answering, view.answering) | changed_keys(before.down_since, view.down_since)
+    return [(service, name) for service, name in chain(of_changed, changed_health) if name in holds.get(service, ())]
 
 
 def _ports_beside_held(decision: Decision, concerned: Mapping[str, set[str]]) -> Iterator[ServerKey]:
     """Yield all servers of the machines with a held port among the `concerned`: `min_servers` keeps them together."""
-    for backend in decision.backends if decision.held else ():
-        holds, names = decision.holds.get(backend.service, {}), concerned.get(backend.service, ())
-        for member in {member_of(name) for name in names if name in holds}.difference(holds):
-            yield from ((backend.service, name) for name in backend.names_of(member))
+    if not decision.held:
+        return
+    for backend in decision.backends:
+        holds = decision.holds.get(backend.service, {})
+        machines = {member_of(name) for name in concerned.get(backend.service, ()) if name in holds}
+        for machine in machines.difference(holds):  # a hold under the member's own name is no port of a range
+            yield from ((backend.service, name) for name in backend.names_of(machine))
 
 
 def _review_at(
@@ -214,20 +245,21 @@ def _held_after(
     past: Decision, backends: Iterable[Backend], concerned: Mapping[str, set[str]], new: tuple[Held, ...]
 ) -> tuple[Held, ...]:
     """Return the holds after those of the concerned members have been decided again; the same object if none has."""
-    if not new and not any(
-        name in past.holds.get(service, ()) for service, names in concerned.items() for name in names
-    ):
+    were_held = (name in past.holds.get(service, ()) for service, names in concerned.items() for name in names)
+    if not new and not any(were_held):
         return past.held
-    held = [each for each in past.held if each.name not in concerned.get(each.service, ())]
-    place = {backend.service: number for number, backend in enumerate(backends)}
-    return tuple(sorted([*held, *new], key=lambda hold: (place[hold.service], hold.name)))
+    untouched = [each for each in past.held if each.name not in concerned.get(each.service, ())]
+    position = {backend.service: index for index, backend in enumerate(backends)}
+    return tuple(sorted([*untouched, *new], key=lambda hold: (position[hold.service], hold.name)))
 
 
-def _matches(past: Past, table: Table, ports: Ports, view: PolicyInput, changed: Iterable[str]) -> Iterator[ServerKey]:
+def _wanted_by_changed(
+    past: Past, table: Table, ports: Ports, view: PolicyInput, changed: Iterable[str]
+) -> Iterator[ServerKey]:
     """Yield the servers that the members which have changed or flap ask for, before or after."""
-    names = {*changed}.union(
-        *(each for seen in (past.view, view) for each in (seen.damped_until, seen.strictly_damped_until))
-    )
+    names = set(changed)
+    for each in (past.view, view):
+        names.update(each.damped_until, each.strictly_damped_until)
     for name in names:
         yield from wanted_names(past.table.entries.get(name), past.ports)
         yield from wanted_names(table.entries.get(name), ports)
@@ -257,25 +289,29 @@ def _stays_full(
     full: Mapping[str, Exclusion], names: set[str], backend: Backend, result: ServiceDecision, view: PolicyInput
 ) -> bool:
     """Return whether a full service certainly keeps its servers and endpoints, and leaves out the same members."""
-    served, service = backend.by_name, backend.service
-    return (
-        not any(each.kind is SERVICE_FULL for each in result.exclusions)
-        and {name: served[name].endpoint for name in names if name in served}
-        == {server.name: server.endpoint for server in result.servers}
-        and full.keys().isdisjoint(names)
-        and not any(view.has_never_passed(service, name) for name in served)  # such a server gives way to some others
-    )
+    if any(each.kind is SERVICE_FULL for each in result.exclusions):
+        return False
+    served = backend.by_name
+    old_endpoints = {name: served[name].endpoint for name in names if name in served}
+    new_endpoints = {server.name: server.endpoint for server in result.servers}
+    if old_endpoints != new_endpoints or not full.keys().isdisjoint(names):
+        return False
+    # A server that has never passed its check gives way to some of those that wait: see `rules.Maximum`.
+    return not any(view.has_never_passed(backend.service, name) for name in served)
 
 
-def _after(backend: Backend, taken: InUse, names: Iterable[str], servers: Iterable[Server]) -> tuple[Backend, InUse]:
+def _updated_backend(
+    backend: Backend, taken: InUse, names: Iterable[str], servers: Iterable[Server]
+) -> tuple[Backend, InUse]:
     """Return the backend and its index after the members in `names` have got these servers."""
-    served, lines = backend.by_name, {server.name: server for server in servers}
+    served = backend.by_name
+    lines = {server.name: server for server in servers}
     gone = [name for name in names if name in served and name not in lines]
     changes = {name: server for name, server in lines.items() if served.get(name) != server}
     if not (gone or changes):
         return backend, taken
-    left = [served[name] for name in (*gone, *changes) if name in served]
-    return backend.with_servers(changes, gone), taken.after(left, changes.values())
+    old_lines = [served[name] for name in (*gone, *changes) if name in served]
+    return backend.with_servers(changes, gone), taken.after(old_lines, changes.values())
 
 
 def _quarantined(before: tuple[Quarantined, ...], table: Table, changed: frozenset[str]) -> tuple[Quarantined, ...]:

@@ -67,23 +67,24 @@ class EndpointHistory:
         """
         holders = dict(_changed_places(before, lines))
         is_due = now >= self.next_end
-        for place in self.with_former - holders.keys() if is_due else ():
-            present = next((use.name for use in self.uses[place] if use.until == math.inf), "")
-            holders[place] = lines.get(place[0], {}).get(present)
+        if is_due:
+            for place in self.with_former - holders.keys():
+                present = next((use.name for use in self.uses[place] if use.until == math.inf), "")
+                holders[place] = lines.get(place[0], {}).get(present)
         updated = {
             place: _updated(self.uses.get(place, ()), holder, max_hold_s, now) for place, holder in holders.items()
         }
-        known = {place: uses for place, uses in updated.items() if uses}
-        ends = {place: end for place, uses in known.items() if (end := min(use.until for use in uses)) < math.inf}
-        former = ends.keys() | (self.with_former - updated.keys())
-        next_end = min((math.inf if is_due else self.next_end), *ends.values(), math.inf)
-        uses = with_changes(self.uses, known, updated.keys() - known.keys())
+        remembered = {place: uses for place, uses in updated.items() if uses}
+        first_ends = {place: min(use.until for use in uses) for place, uses in remembered.items()}
+        expiring = {place: end for place, end in first_ends.items() if end < math.inf}
+        with_former = expiring.keys() | (self.with_former - updated.keys())
+        next_end = min((math.inf if is_due else self.next_end), *expiring.values(), math.inf)
+        uses = with_changes(self.uses, remembered, updated.keys() - remembered.keys())
         if len(uses) <= MAX_PLACES:
-            return EndpointHistory(uses, frozenset(former), next_end)
-        newest = sorted(uses, key=lambda place: max(each.until for each in uses[place]), reverse=True)[:MAX_PLACES]
-        return EndpointHistory(
-            {place: uses[place] for place in newest}, frozenset(former.intersection(newest)), next_end
-        )
+            return EndpointHistory(uses, frozenset(with_former), next_end)
+        newest_first = sorted(uses, key=lambda place: max(each.until for each in uses[place]), reverse=True)
+        kept = {place: uses[place] for place in newest_first[:MAX_PLACES]}
+        return EndpointHistory(kept, frozenset(with_former.intersection(kept)), next_end)
 
 
 def _changed_places(before: ServersByBackend, lines: ServersByBackend) -> Iterator[tuple[Place, Server | None]]:
@@ -101,14 +102,15 @@ def _changed_places(before: ServersByBackend, lines: ServersByBackend) -> Iterat
 def _updated(
     known: tuple[EndpointUse, ...], holder: Server | None, max_hold_s: float, now: float
 ) -> tuple[EndpointUse, ...]:
+    """Return the uses of one endpoint that `holder` has now. Those of other members expire after `max_hold_s`."""
     name = holder.name if holder else ""
-    names = tuple(
+    uses = tuple(
         EndpointUse(each.name, math.inf if each.name == name else min(each.until, now + max_hold_s))
         for each in known
         if each.name == name or each.until > now
     )
-    is_new = holder is not None and holder.weight > 0 and all(each.name != name for each in names)
-    return (*names, EndpointUse(name))[:MAX_NAMES] if is_new else names
+    is_new = holder is not None and holder.weight > 0 and all(each.name != name for each in uses)
+    return (*uses, EndpointUse(name))[:MAX_NAMES] if is_new else uses
 
 
 TemplateServers = Mapping[str, Mapping[str, int | None]]
@@ -143,7 +145,7 @@ class PolicyInput:
     - `unreachable`: each held (service, server) without a check to which the daemon cannot connect.
     - `health_score`: the local agent's, 0 (healthy) to 7.
     - `agent_answers`: whether the local agent answers at present.
-    - `manual_states`: the state that an operator set for a (service, server) on HAProxy.
+    - `manual_states`: the drain or maintenance that an operator set for a (service, server) on HAProxy.
     - `long_out`: each (service, server) that has been held for `max_hold_s`, and that is out of the traffic without a
       manual state; see `is_kept_out`.
     - `away`: the lines that may stay for members that are away with a manual state, oldest first.
@@ -158,12 +160,12 @@ class PolicyInput:
     - `guard_overridden`: whether an operator has overridden the isolation guard.
     - `forgotten`: each (service, server) whose hold an operator has ended.
     - `written_off`: each (service, member) that has lost its servers under the guard, and still counts for it.
-    - `down_since`: since when a (service, server) has been down without a break; see `counts_as_down`.
-    - `history`: the members that served in each place before.
+    - `down_since`: since when a (service, server) has been down without interruption; see `counts_as_down`.
+    - `history`: the members that served at each endpoint before.
     - `answered`: each (service, server) that has ever passed its check; None if that is unknown.
 
     `history` and `answered` follow from earlier decisions, so a change of these alone requires no new decision.
-    One of `down_since` does only under the guard.
+    A change of `down_since` requires one only while the guard is engaged.
     """
 
     served: ServersByBackend
@@ -195,8 +197,7 @@ class PolicyInput:
     def count_for_guard(self, service: str, names: Iterable[str]) -> int:
         """Count the machines of which a server ever passed a check: any other's failure is no sign of isolation."""
         if self.answered is not None:
-            answered = plain(self.answered) if isinstance(self.answered, Mapping) else self.answered
-            names = map(itemgetter(1), filter(answered.__contains__, zip(repeat(service), names)))
+            names = _names_among(self.answered, service, names)
         return len(members_of(names))
 
     def has_never_passed(self, service: str, name: str) -> bool:
@@ -205,20 +206,26 @@ class PolicyInput:
         return self.answered is not None and key not in self.answered and self.answering.get(key) is False
 
 
+def _names_among(keys: Container[ServerKey], service: str, names: Iterable[str]) -> Iterator[str]:
+    """Yield the names whose (service, name) is in `keys`. The loop runs in C: half of a cluster may have failed."""
+    if isinstance(keys, Mapping):
+        keys = plain(keys)
+    return map(itemgetter(1), filter(keys.__contains__, zip(repeat(service), names)))
+
+
 def inherited_lines(
     running: Running, services: Iterable[ServiceSettings], template_servers: TemplateServers
 ) -> Mapping[str, dict[str, Server]]:
     """Return the members' server lines that HAProxy runs already, as the first decision's `PolicyInput.served`."""
-    return {
-        service.name: {
-            server.name: Server(
-                server.name, server.id, server.address, server.port, _weight(server, service), server.state
-            )
-            for server in running.backends.get(service.name, {}).values()
-            if server.address is not None and server.name not in template_servers.get(service.name, {})
+    lines: dict[str, dict[str, Server]] = {}
+    for service in services:
+        static = template_servers.get(service.name, {})
+        lines[service.name] = {
+            each.name: Server(each.name, each.id, each.address, each.port, _inherited_weight(each, service), each.state)
+            for each in running.backends.get(service.name, {}).values()
+            if each.address is not None and each.name not in static
         }
-        for service in services
-    }
+    return lines
 
 
 def with_nodes(lines: ServersByBackend, nodes: Mapping[str, str]) -> ServersByBackend:
@@ -231,7 +238,7 @@ def with_nodes(lines: ServersByBackend, nodes: Mapping[str, str]) -> ServersByBa
     }
 
 
-def _weight(server: RunningServer, service: ServiceSettings) -> int:
+def _inherited_weight(server: RunningServer, service: ServiceSettings) -> int:
     """Return the weight of an inherited line; HAProxy's own says nothing about it where weights are adjusted.
 
     A manual drain has weight 0 in a worker that has read it from the state file, and would look like one by a tag.
@@ -278,7 +285,10 @@ def serving_static(running: Running, checked: Iterable[ServerKey]) -> StaticEndp
     found: dict[str, dict[str, Endpoint | None]] = {}
     for service, name in checked:
         server = running.backends.get(service, {}).get(name)
-        if server is not None and server.serves and server.checked and not (server.check_off or server.check_failure):
+        if server is None or not server.serves:
+            continue
+        passes_check = server.checked and not (server.check_off or server.check_failure)
+        if passes_check:
             found.setdefault(service, {})[name] = None if server.address is None else (server.address, server.port)
     return found
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Container, Iterable, Iterator,
 from dataclasses import dataclass, replace
 from hashlib import blake2b
 from itertools import chain, islice
-from typing import Final
+from typing import Final, NamedTuple
 
 from rosterd.members.table import Table
 from rosterd.members.validation import effective_address
@@ -55,15 +55,14 @@ def admitted(
     for each in wanted:
         if each.hold is not None or member_of(each.server.name) not in view.damped_until:
             inside.append(each)
-        elif kept := _kept(each.server, served.get(each.server.name)):
+        elif kept := _damped_line(each.server, served.get(each.server.name)):
             inside.append(each if kept == each.server else replace(each, server=kept))
         else:
             outside.append(each)
-    keys = [(service, each.server.name) for each in inside if each.server.weight > 0]
+    with_weight = [(service, each.server.name) for each in inside if each.server.weight > 0]
+    may_serve = (view.answering.get(key, True) and key not in view.manual_states for key in with_weight)
     ends = view.damped_until
-    if not others.may_answer and not any(
-        view.answering.get(key, True) and key not in view.manual_states for key in keys
-    ):
+    if not others.may_answer and not any(may_serve):
         ends = {**view.damped_until, **view.strictly_damped_until}
         inside += (each for each in outside if member_of(each.server.name) not in view.strictly_damped_until)
     lines = {each.server.name: each.server for each in inside}
@@ -71,7 +70,7 @@ def admitted(
     return inside, [Exclusion.flapping(service, name, ends[member_of(name)]) for name in damped]
 
 
-def _kept(server: Server, line: Server | None) -> Server | None:
+def _damped_line(server: Server, line: Server | None) -> Server | None:
     """Return the server that a damped member keeps; None if it has no line, or would move."""
     if line is None or line.endpoint != server.endpoint:
         return None
@@ -103,12 +102,20 @@ def split_barred(
     return allowed, barred
 
 
+class _Network(NamedTuple):
+    """One of `policy.networks`, as integers."""
+
+    version: int
+    first: int
+    mask: int
+
+
 @dataclass(frozen=True, slots=True)
 class AddressRules:
     """The address and name rules of one service.
 
     Python hashes and compares addresses slowly, and there may be thousands. So addresses are looked up as integers
-    first, and `networks` has version, network address and mask.
+    first, in `own_numbers` and `networks`.
     """
 
     own: Own
@@ -117,7 +124,7 @@ class AddressRules:
     names_of_template: Container[str]
     refused_names: Container[str]
     allowed_ports: Container[int]
-    networks: tuple[tuple[int, int, int], ...]
+    networks: tuple[_Network, ...]
     entries: Mapping[str, Entry]
 
     @classmethod
@@ -128,10 +135,10 @@ class AddressRules:
             own_numbers=frozenset(map(int, view.own.addresses)),
             own_ports=frozenset(port for _, port in view.own.binds),
             names_of_template=view.template_servers.get(service, {}),
-            refused_names={name for of, name in view.refused if of == service},
+            refused_names={name for refused_in, name in view.refused if refused_in == service},
             allowed_ports=limits.own_ports,
             networks=tuple(
-                (network.version, int(network.network_address), int(network.netmask)) for network in limits.networks
+                _Network(each.version, int(each.network_address), int(each.netmask)) for each in limits.networks
             ),
         )
 
@@ -153,9 +160,11 @@ class AddressRules:
         return self._check_network(address, target)
 
     def _may_be_local(self, server: Server) -> bool:
+        """Return whether a server at one of this machine's addresses has a port that is allowed there."""
         # An inherited server has no record, and has passed this rule before.
         record = self.entries[member_of(server.name)].record
-        return server.port in self.allowed_ports or (server.port in HOST_PORTS and (not record or record.is_listed))
+        is_forwarded = server.port in HOST_PORTS and (not record or record.is_listed)
+        return server.port in self.allowed_ports or is_forwarded
 
     def _check_network(self, address: Address, target: Address) -> tuple[ExclusionKind, str] | None:
         if not self.networks:
@@ -185,6 +194,17 @@ NEVER_SERVED: Final = 2**31
 """Rank of a server at an endpoint where it never served: after all servers that did."""
 
 
+class _Claim(NamedTuple):
+    """A candidate's claim to its endpoint. The smallest one wins, so False precedes True."""
+
+    is_last_resort: bool
+    gives_way: bool
+    is_held: bool
+    rank_in_history: int
+    is_new_there: bool
+    name: str
+
+
 def one_per_endpoint(
     service: str,
     wanted: Sequence[Candidate],
@@ -194,10 +214,10 @@ def one_per_endpoint(
 ) -> tuple[list[Candidate], list[Exclusion]]:
     """Return the winners, ordered by name, and the losers.
 
-    A spare that loses is not reported: it would have been removed anyway. Raises `NeedsFullDecision` if one of the
-    `others` has the same endpoint.
+    A last resort that loses is not reported: it would have been removed anyway. Raises `NeedsFullDecision` if one of
+    the `others` has the same endpoint.
     """
-    if others.number and any(others.have_place_of(each.server) for each in wanted):
+    if others.number and any(others.have_endpoint_of(each.server) for each in wanted):
         raise NeedsFullDecision
     if have_unique_endpoints([each.server for each in wanted]):
         return sorted(wanted, key=_name), []
@@ -209,20 +229,21 @@ def one_per_endpoint(
         and _rank_in_history(service, candidate.server, history) < NEVER_SERVED
     }
 
-    def rank(candidate: Candidate) -> tuple[bool, bool, bool, int, bool, str]:
+    def claim(candidate: Candidate) -> _Claim:
         server = candidate.server
         line = served.get(server.name)
-        holds_it = line is not None and line.endpoint == server.endpoint
-        earlier = _rank_in_history(service, server, history)
-        # A server without traffic displaces none with traffic. The first server of a place keeps it while it drains,
-        # so that its address does not serve again under another name, unless an earlier server of the place is back.
-        yields = server.weight == 0 and not (holds_it and earlier == 0 and _endpoint(server) not in returning)
-        return candidate.is_last_resort, yields, candidate.hold is not None, earlier, not holds_it, server.name
+        is_there = line is not None and line.endpoint == server.endpoint
+        rank = _rank_in_history(service, server, history)
+        # A server without traffic displaces none with traffic. The first server of an endpoint keeps it while it
+        # drains, so that its address does not serve again under another name, unless an earlier server is back there.
+        gives_way = server.weight == 0 and not (is_there and rank == 0 and _endpoint(server) not in returning)
+        is_held = candidate.hold is not None
+        return _Claim(candidate.is_last_resort, gives_way, is_held, rank, not is_there, server.name)
 
     owners: dict[tuple[Address, int], str] = {}
     winners: list[Candidate] = []
     losers: list[Exclusion] = []
-    for candidate in sorted(wanted, key=rank):
+    for candidate in sorted(wanted, key=claim):
         name = candidate.server.name
         owner = owners.setdefault(_endpoint(candidate.server), name)
         if owner == name:
@@ -236,7 +257,8 @@ def without_replaced(
     service: ServiceSettings, wanted: Iterable[Candidate], table: Table, ports: Ports
 ) -> tuple[list[Candidate], list[Exclusion]]:
     """Leave out the candidates whose address now belongs to a member that does not serve there."""
-    kept, losers = list[Candidate](), list[Exclusion]()
+    kept: list[Candidate] = []
+    losers: list[Exclusion] = []
     for candidate in wanted:
         server = candidate.server
         old = table.entries[member_of(server.name)]
@@ -254,17 +276,19 @@ def without_replaced(
 
 def replaces(new: Entry, old: Entry, service: ServiceSettings, server: Server, ports: Ports) -> bool:
     """Return whether an alive member shows that the old member's application is no longer behind this server."""
-    member, is_gone = new.subject, old.status is not Status.ALIVE
+    member = new.subject
+    is_gone = old.status is not Status.ALIVE
     # Two agents cannot share a gossip port, so the later one proves what Serf takes seconds to find out.
     is_later = is_gone or new.since > old.since
-    has_its_agent = is_later and bool(new.record and old.record and new.record.port == old.record.port)
-    if not isinstance(member, Member) or not (is_gone or has_its_agent):
+    has_its_gossip_port = is_later and bool(new.record and old.record and new.record.port == old.record.port)
+    if not isinstance(member, Member) or not (is_gone or has_its_gossip_port):
         return False
-    claims = {each.name: ports.servers_of(member, each).values() for each in ports.matching.services_of(member.tags)}
-    if server.port in claims.get(service.name, ()):
+    its_services = ports.matching.services_of(member.tags)
+    claimed_ports = {each.name: ports.servers_of(member, each).values() for each in its_services}
+    if server.port in claimed_ports.get(service.name, ()):
         return False  # `one_per_endpoint` decides between the two
-    has_its_port = any(server.port in each for each in claims.values())
-    return (is_gone and has_its_port) or (has_its_agent and service.name not in claims)
+    has_its_port = any(server.port in each for each in claimed_ports.values())
+    return (is_gone and has_its_port) or (has_its_gossip_port and service.name not in claimed_ports)
 
 
 def have_unique_endpoints(servers: Collection[Server]) -> bool:
@@ -292,8 +316,10 @@ def _rank_in_history(service: str, server: Server, history: EndpointUses) -> int
 # fails and never passed; servers that return to an endpoint that was healthy before; configured servers that never
 # passed; new servers, the longest-known member first.
 
+_CONFIGURED: Final = 0
+_RETURNING: Final = 1
+_NEVER_PASSED: Final = 2
 _NEW: Final = 3
-"""Rank of a server that has never served."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -313,11 +339,12 @@ class Maximum:
         free = self.max_servers - self.others.number
         if len(candidates) <= free:
             return candidates, []
-        first = sorted(candidates, key=self._rank)
-        inside = {each.server.name for each in first[:free]}
-        if self.others.number and any(self._rank_of_server(each.server) < _NEW for each in first[free:]):
+        ranked = sorted(candidates, key=self._rank)
+        inside = {each.server.name for each in ranked[:free]}
+        surplus = ranked[free:]
+        if self.others.number and any(self._rank_of_server(each.server) < _NEW for each in surplus):
             raise NeedsFullDecision  # one of these may precede one of the others
-        left_out = sorted(each.server.name for each in first[free:])
+        left_out = sorted(each.server.name for each in surplus)
         kept = [each for each in candidates if each.server.name in inside]
         return kept, [Exclusion.service_full(self.service, name, self.max_servers) for name in left_out]
 
@@ -327,24 +354,24 @@ class Maximum:
 
     def _rank_of_server(self, server: Server) -> int:
         if server.name in self.served:
-            return 2 if self.view.has_never_passed(self.service, server.name) else 0
-        return 1 if self._returns(server) else _NEW
+            return _NEVER_PASSED if self.view.has_never_passed(self.service, server.name) else _CONFIGURED
+        return _RETURNING if self._was_endpoint_healthy(server) else _NEW
 
-    def _returns(self, server: Server) -> bool:
+    def _was_endpoint_healthy(self, server: Server) -> bool:
         history = self.view.history.get((self.service, server.address, server.port), ())
         return any(self.view.has_answered(self.service, each.name) for each in history)
 
 
 # --- min_servers -------------------------------------------------------------------------------------------------
 
-# A spare is a server that the other rules would remove.
+# A last resort is a server that the other rules would remove: its hold has expired, or its member has left.
 #
-# - A server whose hold has expired stays while fewer than `min_servers` others are healthy. Healthy spares stay first,
+# - A server whose hold has expired stays while fewer than `min_servers` others are healthy. Healthy ones stay first,
 #   then those whose members were alive last. A machine with a range stays whole, also if some ports are still held.
 # - The server of a member that left keeps its traffic while it is healthy and no wanted server is. If the service has
 #   no wanted member it is removed: an operator may shut a service down.
 # - One query can drain many nodes, so the last server that a tag drains keeps its traffic while it is healthy and no
-#   other server is. A tag that sets maintenance always takes effect. In this rule alone, a server of the template
+#   other server is. A tag that sets maintenance always takes effect. In this rule alone, a static server
 #   counts too, unless it leads to the same endpoint. A machine with a range keeps all of its servers.
 #
 # Unknown health counts in favour of keeping: as failing for the other servers, as passing for the one in question.
@@ -358,16 +385,17 @@ class Minimum:
     others: OtherServers = NO_OTHERS
 
     def without_unneeded_last_resorts(self, candidates: Sequence[Candidate]) -> list[Candidate]:
-        """Return the candidates without the spares that the service does not need; the last drained keeps traffic."""
+        """Return the candidates without the last resorts that the service can do without."""
         candidates = self._with_last_drained(candidates)
-        needed = self._needed([each for each in candidates if each.is_last_resort], candidates)
+        needed = self._needed_last_resorts(candidates)
         return [each for each in candidates if not each.is_last_resort or each.server.name in needed]
 
     def _with_last_drained(self, candidates: Sequence[Candidate]) -> Sequence[Candidate]:
+        """Return the candidates with one drained machine undrained, if no other server is healthy."""
         wanted = (each for each in candidates if not each.is_last_resort and self._takes_traffic(each))
         if self.min_servers == 0 or self.others.answering or any(self._is_healthy(each) for each in wanted):
             return candidates
-        drained = [each for each in candidates if each.as_last and self._is_automatic(each)]
+        drained = [each for each in candidates if each.undrained and self._has_no_manual_state(each)]
         may_answer = (each for each in drained if not self._is_down(each))
         last = min(may_answer, key=lambda each: (not self._is_healthy(each), each.server.name), default=None)
         if last is None:
@@ -376,28 +404,33 @@ class Minimum:
         kept = {each.server.name: each.server for each in drained if member_of(each.server.name) == machine}
         if self._has_static_successor(kept.values()):
             return candidates
-        return [each.as_last if each.server.name in kept and each.as_last else each for each in candidates]
+        return [each.undrained if each.server.name in kept and each.undrained else each for each in candidates]
 
     def _has_static_successor(self, servers: Iterable[Server]) -> bool:
-        endpoints, own = self.view.serving_static.get(self.service, {}).values(), set(map(_endpoint, servers))
-        return any(each is None or (effective_address(each[0]), each[1]) not in own for each in endpoints)
+        """Return whether a static server serves, at another endpoint than these servers."""
+        static = self.view.serving_static.get(self.service, {}).values()
+        drained = set(map(_endpoint, servers))
+        return any(each is None or (effective_address(each[0]), each[1]) not in drained for each in static)
 
-    def _needed(self, spares: Sequence[Candidate], candidates: Sequence[Candidate]) -> set[str]:
-        spares = [each for each in spares if self._takes_traffic(each)]
+    def _needed_last_resorts(self, candidates: Sequence[Candidate]) -> set[str]:
+        last_resorts = [each for each in candidates if each.is_last_resort and self._takes_traffic(each)]
         wanted = [each for each in candidates if not each.is_last_resort and self._takes_traffic(each)]
         answering = self.others.answering + sum(1 for each in wanted if self._is_healthy(each))
-        overdue = self._needed_overdue([each for each in spares if each.why == OVERDUE], wanted, answering)
-        wanted += overdue
-        needed = list(overdue)
-        has_wanted = self.others.take_traffic or bool(wanted)
-        if self.min_servers > 0 and has_wanted and not (answering or any(self._is_healthy(each) for each in overdue)):
-            needed += [each for each in spares if each.why == LEFT and not self._is_down(each)]
+        expired = [each for each in last_resorts if each.why == OVERDUE]
+        needed = self._needed_overdue(expired, wanted, answering)
+        has_servers = self.others.take_traffic or wanted or needed
+        has_healthy = answering or any(self._is_healthy(each) for each in needed)
+        if self.min_servers > 0 and has_servers and not has_healthy:
+            needed += [each for each in last_resorts if each.why == LEFT and not self._is_down(each)]
         return {each.server.name for each in needed}
 
     def _needed_overdue(
         self, expired: Sequence[Candidate], wanted: Iterable[Candidate], answering: int
     ) -> list[Candidate]:
-        """Return the expired servers of the machines that the service needs. No port replaces one of its machine."""
+        """Return the expired servers of the machines that the service needs.
+
+        A held port does not count as a replacement for an expired port of its own machine.
+        """
         # A dead server without a check would fail its share of the requests, so it stays only as the very last one.
         reachable = [each for each in expired if (self.service, each.server.name) not in self.view.unreachable]
         if answering or not all(map(self._is_down, reachable)):
@@ -405,17 +438,19 @@ class Minimum:
         machines = {member_of(each.server.name) for each in expired}
         held = [each for each in wanted if each.hold and member_of(each.server.name) in machines]
         missing = max(0, self.min_servers - answering + sum(map(self._is_healthy, held)))
-        needed = {member_of(each.server.name) for each in sorted((*expired, *held), key=self._rank)[:missing]}
+        best_first = sorted((*expired, *held), key=self._rank)
+        needed = {member_of(each.server.name) for each in best_first[:missing]}
         return [each for each in expired if member_of(each.server.name) in needed]
 
-    def _rank(self, spare: Candidate) -> tuple[bool, float, str]:
-        return self._is_down(spare), -(spare.hold.since if spare.hold else 0.0), spare.server.name
+    def _rank(self, candidate: Candidate) -> tuple[bool, float, str]:
+        """Return a sort key: servers that are not down first, then those whose members were alive last."""
+        held_since = candidate.hold.since if candidate.hold else 0.0
+        return self._is_down(candidate), -held_since, candidate.server.name
 
     def _takes_traffic(self, candidate: Candidate) -> bool:
-        return candidate.server.weight > 0 and self._is_automatic(candidate)
+        return candidate.server.weight > 0 and self._has_no_manual_state(candidate)
 
-    def _is_automatic(self, candidate: Candidate) -> bool:
-        """Return whether the server has no manual state."""
+    def _has_no_manual_state(self, candidate: Candidate) -> bool:
         return (self.service, candidate.server.name) not in self.view.manual_states
 
     def _is_healthy(self, candidate: Candidate) -> bool:
@@ -455,7 +490,8 @@ def with_ids(
     servers = tuple(servers)
     places = {each.name: _hash(f"{each.address}:{each.port}") % RING_POSITIONS for each in servers if on_ring}
     kept = {server.name for server in servers if server.name in served and served[server.name].id not in reserved}
-    kept -= {name for name in kept.intersection(places) if served[name].id % RING_POSITIONS != places[name]}
+    moved_on_ring = {name for name in kept.intersection(places) if served[name].id % RING_POSITIONS != places[name]}
+    kept -= moved_on_ring
     taken = {served[name].id for name in kept}
 
     def is_free(number: int) -> bool:
@@ -473,6 +509,7 @@ def with_ids(
 
 
 def free_id(name: str, is_free: Callable[[int], bool], place: int | None = None) -> int:
+    """Return the first free id from the hash of the name on. With a `place` on the ring, only ids there are tried."""
     number, step = _hash(name) % LARGEST_ID + 1, 1
     if place is not None:
         number, step = number - number % RING_POSITIONS + place, RING_POSITIONS
@@ -516,30 +553,45 @@ class Rules:
 
         `others` are the service's remaining servers, which stay as they are. Raises `NeedsFullDecision` if they cannot.
         """
-        name, view, served = service.name, self.view, self.view.served.get(service.name, {})
+        name = service.name
+        view = self.view
+        served = view.served.get(name, {})
         holding = HoldRules(name, view, self.limits, self.now, guarded=self.guarded, trusts_checks=self.trusts_checks)
         found = candidates(names, self.table.entries, service, holding, self.ports)
+
         wanted, replaced = without_replaced(service, found, self.table, self.ports)
-        allowed, barred = split_barred(name, wanted, AddressRules.of(name, view, self.limits, self.table).check)
-        spares = [each for each in allowed if each.is_last_resort]
-        inside, damped = admitted(name, [each for each in allowed if not each.is_last_resort], served, view, others)
-        rivals, displaced = one_per_endpoint(name, [*inside, *spares], served, view.history, others)
-        static = sum(view.answering.get((name, static_name(each)), False) for each in service.static_servers)
-        min_servers, of_canary = self.minimum_of(service)
-        beside = replace(others, answering=others.answering + static + of_canary) if static or of_canary else others
-        needed = Minimum(name, min_servers, view, beside).without_unneeded_last_resorts(rivals)
-        winners, full = Maximum(name, service.max_servers, served, self.table.entries, view, others).limited(needed)
-        of_template = view.template_servers.get(name, {}).values()
-        reserved = frozenset(number for number in of_template if number is not None)
+        address_rules = AddressRules.of(name, view, self.limits, self.table)
+        allowed, barred = split_barred(name, wanted, address_rules.check)
+
+        last_resorts = [each for each in allowed if each.is_last_resort]
+        regular = [each for each in allowed if not each.is_last_resort]
+        undamped, damped = admitted(name, regular, served, view, others)
+        unique, displaced = one_per_endpoint(name, [*undamped, *last_resorts], served, view.history, others)
+
+        needed = self._minimum(service, others).without_unneeded_last_resorts(unique)
+        maximum = Maximum(name, service.max_servers, served, self.table.entries, view, others)
+        winners, full = maximum.limited(needed)
+
         servers = (winner.server for winner in winners)
         if service.sticky == "cookie":  # HAProxy keeps sending the requests with its cookie to a server with weight 0
             servers = (_drain_as_maint(each) for each in servers)
+        static_ids = view.template_servers.get(name, {}).values()
+        reserved = frozenset(number for number in static_ids if number is not None)
         numbered = with_ids(servers, served, reserved, others, on_ring=service.sticky == "source")
         return ServiceDecision(
             servers=tuple(_with_manual_states(name, numbered, view.manual_states)),
             held=tuple(winner.hold for winner in winners if winner.hold is not None),
             exclusions=(*replaced, *barred, *damped, *displaced, *full),
         )
+
+    def _minimum(self, service: ServiceSettings, others: OtherServers) -> Minimum:
+        """Return the rule of `min_servers`, for which healthy static servers and those of a canary count too."""
+        answering = self.view.answering
+        static = sum(answering.get((service.name, static_name(each)), False) for each in service.static_servers)
+        min_servers, of_canary = self.minimum_of(service)
+        if static or of_canary:
+            others = replace(others, answering=others.answering + static + of_canary)
+        return Minimum(service.name, min_servers, self.view, others)
 
     def minimum_of(self, service: ServiceSettings) -> tuple[int, int]:
         """Return a service's minimum, and how many servers of its canary count towards it.
@@ -550,27 +602,30 @@ class Rules:
         if other is None:
             return service.min_servers, 0
         if not service.canary_of:
-            return service.min_servers, self._healthy(other, service.min_servers)
-        return max(service.min_servers, 0 if self._healthy(other, 1) else other.min_servers), 0
+            return service.min_servers, self._count_healthy(other, service.min_servers)
+        serves_alone = not self._count_healthy(other, 1)
+        return max(service.min_servers, other.min_servers if serves_alone else 0), 0
 
-    def _healthy(self, service: ServiceSettings, enough: int) -> int:
+    def _count_healthy(self, service: ServiceSettings, enough: int) -> int:
         """Count up to `enough` healthy servers that keep their traffic: one query may drain both sides."""
         name, view = service.name, self.view
         members = (each for each in view.served.get(name, {}) if self._wants_traffic(name, each))
         names = chain(map(static_name, service.static_servers), members)
-        return len(list(islice((each for each in names if view.answering.get((name, each))), enough)))
+        healthy = (each for each in names if view.answering.get((name, each)))
+        return len(list(islice(healthy, enough)))
 
     def _wants_traffic(self, service: str, name: str) -> bool:
+        """Return whether a served server's member is alive, and neither its tags nor a manual state take it out."""
         entry = self.table.entry_of(name)
         if entry is None or entry.status is not Status.ALIVE or not isinstance(entry.subject, Member):
             return False
         is_ready = entry.subject.tags_for(service).state is AdminState.READY
-        return (
-            is_ready and self.view.served[service][name].weight > 0 and (service, name) not in self.view.manual_states
-        )
+        has_weight = self.view.served[service][name].weight > 0
+        return is_ready and has_weight and (service, name) not in self.view.manual_states
 
 
 def _drain_as_maint(server: Server) -> Server:
+    """Return the server in maintenance if its tag drains it."""
     is_drained = server.state is AdminState.DRAIN and not server.is_by_hand
     return replace(server, state=AdminState.MAINT) if is_drained else server
 
