@@ -61,11 +61,12 @@ class AlpnChecks:
         return crashes_on_deletion_in_check(version_of(self.running.version))
 
     def _uses_alpn(self, key: ServerKey) -> bool:
-        """A server whose options are unknown may do so."""
+        """Return whether the server's check may use ALPN, which is assumed if its options are unknown."""
         options = self.config.options.get(key)
         return options is None or self._has_alpn(key[0], options)
 
     def _has_alpn(self, service: str, options: Options) -> bool:
+        """Return whether these options, or a check rule of the backend, switch ALPN on."""
         proxy = self.config.contents.proxies.get(service) if self.config.contents else None
         is_in_rule = proxy is not None and any(" alpn " in line for line in proxy.check_lines)
         return is_in_rule or is_any_on(_WITH_ALPN, options)

@@ -51,84 +51,89 @@ class BackendChanges:
 
 
 def backend_changes(
-    desired: Desired, running: Running, text: RunningConfig, refused: Mapping[Action, str] | None
+    desired: Desired, running: Running, config: RunningConfig, refused: Mapping[Action, str] | None
 ) -> BackendChanges:
     """Compare the backends of the desired text with those that HAProxy has.
 
     `refused` are the worker's answers to the actions that it rejected; None if only reloads are used.
     """
-    contents, known = desired.contents, text.contents
-    if contents is None or known is None or desired.structure != running.structure:
+    if desired.contents is None or config.contents is None or desired.structure != running.structure:
         return BackendChanges()
-    wanted, there = contents.backends, known.backends
-    gone = leaving_services(desired, running, text)
-    if not gone and (wanted is there or _are_alike(wanted, there)):
+    wanted = desired.contents.backends
+    present = config.contents.backends
+    gone = leaving_services(desired, running, config)
+    if not gone and (wanted is present or _have_same_backends(wanted, present)):
         return BackendChanges()
     new = tuple(
         AddBackend(name, base, wanted.wait_servers.get(name, ()))
         for name, base in wanted.names.items()
-        if name not in there.names
+        if name not in present.names
     )
-    changed = [name for name in wanted.names if name in there.names and _options(wanted, name) != _options(there, name)]
+    staying = (name for name in wanted.names if name in present.names)
+    changed = [name for name in staying if _definition(wanted, name) != _definition(present, name)]
     reasons = [Reason(ReasonKind.STRUCTURE, f"service {name}: other options of its backend") for name in changed]
     if refused is None or version_of(running.version) < BACKENDS_SINCE:
         reasons += [Reason(ReasonKind.STRUCTURE, f"service {each.service} is new") for each in new]
         reasons += [Reason(ReasonKind.STRUCTURE, f"service {name} is removed") for name in sorted(gone)]
     else:
-        reasons += _obstacles(new, gone, desired, text, refused)
-    return BackendChanges((), frozenset(), tuple(reasons)) if reasons else BackendChanges(new, gone)
+        reasons += _obstacles(new, gone, desired, config, refused)
+    return BackendChanges(reasons=tuple(reasons)) if reasons else BackendChanges(new, gone)
 
 
-def _are_alike(one: BackendSections, other: BackendSections) -> bool:
+def _have_same_backends(one: BackendSections, other: BackendSections) -> bool:
     return (one.names, one.bases, one.wait_servers) == (other.names, other.bases, other.wait_servers)
 
 
-def _options(backends: BackendSections, name: str) -> tuple[object, ...]:
+def _definition(backends: BackendSections, name: str) -> tuple[object, ...]:
+    """Return all that a backend is made from, for comparison."""
     return backends.names[name], backends.base_of(name), backends.wait_servers.get(name)
 
 
-def leaving_services(desired: Desired, running: Running, text: RunningConfig) -> frozenset[str]:
-    """Return the backends that HAProxy has and the desired text has not.
+def leaving_services(desired: Desired, running: Running, config: RunningConfig) -> frozenset[str]:
+    """Return the backends that HAProxy has and the desired configuration has not.
 
-    HAProxy shows those that have servers, which an earlier process may have left, and the text the others.
+    HAProxy shows the backends that have servers, which an earlier process may have left. `config` has the others.
     """
     contents = desired.contents
     if contents is None or desired.structure != running.structure:
         return frozenset()
-    there = text.contents.backends.names if text.contents else {}
-    gone = set(filterfalse(desired.lines.__contains__, chain(running.backends, there)))
-    if not gone:
+    configured = config.contents.backends.names if config.contents else {}
+    # The loop runs in C, since each plan makes it over all services.
+    undesired = set(filterfalse(desired.lines.__contains__, chain(running.backends, configured)))
+    if not undesired:
         return frozenset()
     sections = section_names(contents)
-    return without_sections(gone, sections) | (gone.intersection(there) - sections)
+    return without_sections(undesired, sections) | (undesired.intersection(configured) - sections)
 
 
 def with_leaving(desired: Desired, gone: frozenset[str]) -> Desired:
-    """Return the desired state with the services to remove, which have no members' servers there."""
+    """Return the desired state with an empty backend for each service that is `gone`, so that its servers drain."""
     if not gone or desired.contents is None:
         return desired
-    static = {**desired.contents.template_servers, **{(name, WAIT_SERVER): WAIT_SERVER_ID for name in gone}}
+    wait_servers = {(name, WAIT_SERVER): WAIT_SERVER_ID for name in gone}
+    static = {**desired.contents.template_servers, **wait_servers}
     backends = (*desired.backends, *(Backend(name, ()) for name in sorted(gone)))
     return replace(desired, backends=backends, contents=replace(desired.contents, template_servers=static))
 
 
-def with_backends(plan: Plan, changes: BackendChanges, running: Running, text: RunningConfig) -> Plan:
+def with_backends(plan: Plan, changes: BackendChanges, running: Running, config: RunningConfig) -> Plan:
     """Return the plan with the changes of backends; a reload brings them all, so nothing is done for them before."""
     new = frozenset(each.service for each in changes.new)
     if isinstance(plan, Reload):
         return without_servers_of(plan, new | changes.gone)
-    hosts = text.contents.hosts if text.contents else {}
-    named = changes.gone.intersection(hosts.values()) if changes.gone else frozenset()
-    empty = (name for name in sorted(changes.gone - named) if running.backends.get(name, {}).keys() <= {WAIT_SERVER})
-    removed = tuple(_removal(name, text) for name in empty)
-    if not (new or removed or named):
+    hosts = config.contents.hosts if config.contents else {}
+    still_routed = changes.gone.intersection(hosts.values()) if changes.gone else frozenset()
+    unrouted = sorted(changes.gone - still_routed)
+    empty = (name for name in unrouted if running.backends.get(name, {}).keys() <= {WAIT_SERVER})
+    removed = tuple(_removal(name, config) for name in empty)
+    if not (new or removed or still_routed):
         return plan
-    rest = Runtime((), ()) if isinstance(plan, Nothing) else without_servers_of(plan, named)
+    rest = Runtime((), ()) if isinstance(plan, Nothing) else without_servers_of(plan, still_routed)
     return Runtime((*changes.new, *rest.actions, *removed), rest.waits)
 
 
-def _removal(name: str, text: RunningConfig) -> RemoveBackend:
-    return RemoveBackend(name, text.contents.backends.wait_servers.get(name, ()) if text.contents else ())
+def _removal(name: str, config: RunningConfig) -> RemoveBackend:
+    return RemoveBackend(name, config.contents.backends.wait_servers.get(name, ()) if config.contents else ())
 
 
 def awaiting_traffic(plan: Plan, running: Running) -> frozenset[str]:
@@ -136,9 +141,11 @@ def awaiting_traffic(plan: Plan, running: Running) -> frozenset[str]:
     if isinstance(plan, Nothing):
         return frozenset()
     awaited = frozenset(wait.service for wait in plan.waits if wait.what in (FIRST_CHECK, OWN_CHECK))
-    come = {each.service for each in plan.actions if isinstance(each, SetWeight) and each.weight > 0}
+    get_weight = {each.service for each in plan.actions if isinstance(each, SetWeight) and each.weight > 0}
     return frozenset(
-        name for name in awaited - come if not any(each.serves for each in running.backends.get(name, {}).values())
+        name
+        for name in awaited - get_weight
+        if not any(each.serves for each in running.backends.get(name, {}).values())
     )
 
 
@@ -146,10 +153,11 @@ def _obstacles(
     new: tuple[AddBackend, ...],
     gone: frozenset[str],
     desired: Desired,
-    text: RunningConfig,
+    config: RunningConfig,
     refused: Mapping[Action, str],
 ) -> Iterator[Reason]:
-    bases = text.contents.backends.bases if text.contents else {}
+    """Yield the reasons why these backends cannot be added or removed at run time."""
+    bases = config.contents.backends.bases if config.contents else {}
     wanted = desired.contents.backends.bases if desired.contents else {}
     for action in new:
         if action.base in wanted and wanted[action.base] != bases.get(action.base):
@@ -157,7 +165,7 @@ def _obstacles(
             yield Reason(ReasonKind.STRUCTURE, detail)
         elif not is_word(action.base):
             yield Reason(ReasonKind.STRUCTURE, f"service {action.service}: {action.base!r} cannot be part of a command")
-    actions: tuple[AddBackend | RemoveBackend, ...] = (*new, *(_removal(name, text) for name in sorted(gone)))
+    actions: tuple[AddBackend | RemoveBackend, ...] = (*new, *(_removal(name, config) for name in sorted(gone)))
     for each in actions:
         if each in refused:
             yield Reason(ReasonKind.COMMAND_REJECTED, f"service {each.service}: HAProxy refused: {refused[each]}")

@@ -22,7 +22,8 @@ def misplaced_backups(desired: Desired, running: Running) -> Iterator[Reason]:
         names = backups.above + backups.rest
         if len(names) < 2:
             continue
-        members, found = desired.lines.get(service, {}), running.backends.get(service, {})
+        members = desired.lines.get(service, {})
+        found = running.backends.get(service, {})
         in_file = dict.fromkeys(name for name in names if name in found and not _is_out(members.get(name)))
         # Servers that were added since the last poll of all servers are at the end.
         listed = dict.fromkeys((*running.order.get(service, ()), *found))
@@ -34,4 +35,5 @@ def misplaced_backups(desired: Desired, running: Running) -> Iterator[Reason]:
 
 
 def _is_out(member: Server | None) -> bool:
+    """Return whether a member's server is drained or in maintenance; None stands for a static server."""
     return member is not None and (member.weight == 0 or member.state is not AdminState.READY)

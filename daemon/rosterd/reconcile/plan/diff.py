@@ -27,6 +27,7 @@ import math
 from collections import Counter
 from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from rosterd.model import (
     Action,
@@ -75,6 +76,8 @@ _HAVE_CHECK = frozenset({"check", "agent-check"})
 """Options with which a new server gets no request at first."""
 
 NAMES_SHOWN = 3
+
+_RUNNING_REQUESTS = "running requests"
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,6 +133,14 @@ def state_in_haproxy(server: Server) -> AdminState:
     return server.state
 
 
+class _NewServers(NamedTuple):
+    """The servers to add to a backend, in which HAProxy runs those that are `found`."""
+
+    backend: Backend
+    found: Mapping[str, RunningServer]
+    servers: Sequence[Server]
+
+
 class RuntimeStep:
     """Builds one step: `actions`, what they wait for, and `reasons` to reload."""
 
@@ -140,49 +151,60 @@ class RuntimeStep:
         self.waits: list[Wait] = []
         self.reasons = list(reasons)
         self._unused_probes = set(running.probes)
+        """The probes that no server has claimed in this step; they are removed."""
         self._new_probes = Counter[str]()
+        """The number of probes that each service asks for in this step, which is limited."""
         self._is_burst = False
-        self._passed: list[AddServer] = []
+        self._checked_additions: list[AddServer] = []
+        """New servers that have passed the daemon's own check, and so serve at once."""
         self._config_differs = bool(reasons)
         self._desired = desired
         self._static = desired.contents.template_servers if desired.contents else {}
-        self._with_static = running.backends
+        self._backends_with_static = running.backends
         self._running = context.members_only.of(running, self._static)
+        """What HAProxy runs, without the static servers."""
         self._context = context
 
-    def take(self) -> None:
-        """Compare all servers. Nothing is done with an HAProxy whose configuration is not from rosterd."""
+    def build(self) -> None:
+        """Compare all servers that may differ, and collect the actions for them."""
         if not self._running.structure:
-            # Not made by us: what its backends are is not known, and a name may be the same by chance.
+            # The configuration is not from rosterd: its backends are unknown, and a name may be the same by chance.
             return
-        dirty = self._context.dirty.after(self._desired, self._running)
+        additions = self._change_backends()
+        self.actions += (RemoveProbe(*key) for key in sorted(self._unused_probes))
+        # Additions come last, because they are slow, and a drain is more urgent. Those that serve at once lead them.
+        first_addition = len(self.actions)
+        self._is_burst = sum(len(each.servers) for each in additions) >= MIN_BURST
+        for each in additions:
+            self._add_new(each.backend, each.found, each.servers)
+        self.actions[first_addition:first_addition] = self._checked_additions
+
+    def _change_backends(self) -> list[_NewServers]:
+        """Plan the changes of the servers that HAProxy runs, and return the servers that it lacks."""
+        dirty = self._context.dirty.after(self._desired, self._running).names
         forced: dict[str, set[str]] = {}
         for service, name in self._desired.forced:
             forced.setdefault(service, set()).add(name)
         lost = self._context.lost
+        concerned = {*dirty, *forced, *(service for service, _ in lost)}
         additions = []
-        concerned = {*dirty.names, *forced, *(service for service, _ in lost)}
         for backend in [each for each in self._desired.backends if each.service in concerned]:
-            found = self._running.backends.get(backend.service, {})
+            service = backend.service
+            found = self._running.backends.get(service, {})
             if not found and self._config_differs:
-                continue  # it may not even be there yet
-            names = {*dirty.names.get(backend.service, ()), *forced.get(backend.service, ())}
-            names = names.union(name for service, name in lost if service == backend.service and name in found)
+                continue  # the backend may not even be there yet
+            names = {*dirty.get(service, ()), *forced.get(service, ())}
+            names.update(name for lost_in, name in lost if lost_in == service and name in found)
             if not names:
                 continue
             wanted = backend.by_name
-            additions.append((backend, found, [wanted[name] for name in sorted(names) if name not in found]))
-            returning = (found[name] for name in forced.get(backend.service, ()) if name in found)
-            is_awaited = backend.service in self._context.awaited or any(not each.up for each in returning)
-            stay = _stay(backend, found, is_awaited=is_awaited)
+            new = [wanted[name] for name in sorted(names) if name not in found]
+            additions.append(_NewServers(backend, found, new))
+            is_forcing_up = any(name in found and not found[name].up for name in forced.get(service, ()))
+            is_awaited = service in self._context.awaited or is_forcing_up
+            stay = _kept_until_replaced(backend, found, is_awaited=is_awaited)
             self._change_running(backend, found, names, stay)
-        self.actions += (RemoveProbe(*key) for key in sorted(self._unused_probes))
-        # Additions come last, because they are slow, and a drain is more urgent. Those that serve at once lead them.
-        first_addition = len(self.actions)
-        self._is_burst = sum(len(new) for _, _, new in additions) >= MIN_BURST
-        for addition in additions:
-            self._add_new(*addition)
-        self.actions[first_addition:first_addition] = self._passed
+        return additions
 
     def _change_running(
         self, backend: Backend, found: Mapping[str, RunningServer], names: Collection[str], stay: frozenset[str]
@@ -208,6 +230,7 @@ class RuntimeStep:
     # --- servers to add or to update ----------------------------------------------------------------------------
 
     def _add_new(self, backend: Backend, found: Mapping[str, RunningServer], new: Sequence[Server]) -> None:
+        """Add as many of the new servers as fit into one step, unless they need a reload."""
         if new and backend.service in self._context.closed:
             names = ", ".join(server.name for server in new[:NAMES_SHOWN])
             detail = f"{backend.service}: {names} with the other options that servers beside it get"
@@ -233,12 +256,15 @@ class RuntimeStep:
             case Verdict.PENDING:
                 self.waits.append(Wait(service, server.name, OWN_CHECK))
             case Verdict.PASSED:
-                self._passed.append(replace(action, has_passed=True))
+                self._checked_additions.append(replace(action, has_passed=True))
             case Verdict.LEFT_TO_HAPROXY:
                 self._add_unchecked(action, with_probe=is_large)
 
     def _own_verdict(self, action: AddServer, *, may_begin: bool) -> Verdict:
-        """The daemon knows the check of the desired configuration, so it stands in only for a worker that runs that."""
+        """Return the result of the daemon's own first check of a new server.
+
+        The daemon knows the check of the desired configuration, so it stands in only for a worker that runs that.
+        """
         own_checks = self._context.own_checks
         runs_desired = not self._config_differs and self._desired.structure == self._running.structure
         if own_checks and runs_desired and _takes_traffic(action.server) and action not in self._context.refused:
@@ -246,11 +272,13 @@ class RuntimeStep:
         return Verdict.LEFT_TO_HAPROXY
 
     def _add_unchecked(self, action: AddServer, *, with_probe: bool) -> None:
+        """Add a server whose first check HAProxy makes."""
         service, server = action.service, action.server
         has_old_probe = (service, server.name) in self._running.probes  # it is removed in this step
         if with_probe and _takes_traffic(server) and is_on("check", action.options) and not has_old_probe:
             self._probe(service, server, waited_s=0.0)
-        # An agent's percentages refer to the weight of the addition, which itself sets 0 for such a server.
+        # Weight 0 keeps requests away until the manual state is set. Not with an agent check: its percentages refer
+        # to the weight of the addition, and the commands that add such a server set 0 themselves.
         if server.is_by_hand and not is_on("agent-check", action.options):
             action = replace(action, server=server.with_weight(0))
         if self._act(action):
@@ -261,50 +289,68 @@ class RuntimeStep:
                 self.waits.append(Wait(service, server.name, FIRST_CHECK))
 
     def _update(self, service: str, server: Server, found: RunningServer) -> None:
+        """Bring a running server to its desired line: first the endpoint, then state, checks and weight."""
         name = server.name
-        if (service, name) in self._context.lost and found.state is AdminState.READY and not found.up:
+        has_hanging_check = (service, name) in self._context.lost and found.state is AdminState.READY and not found.up
+        if has_hanging_check:  # the next step adds the server again
             self._take_out(service, name)
             self._act(RemoveServer(service, name))
             return
         if server.id != found.id:
-            detail = f"{service}/{name}: id {found.id} to {server.id}"
-            self.reasons.append(Reason(ReasonKind.SERVER_CHANGED, detail))
+            self._reload_for(service, name, f"id {found.id} to {server.id}")
         if server.endpoint != (found.address, found.port):
             self._act(SetEndpoint(service, name, server.address, server.port))
-        weight = found.weight
-        state = state_in_haproxy(server)
         if _has_stale_initial_weight(server, found):
-            detail = f"{service}/{name}: weight {found.initial_weight} to {server.weight}, on a line with agent-check"
-            self.reasons.append(Reason(ReasonKind.SERVER_CHANGED, detail))
+            change = f"weight {found.initial_weight} to {server.weight}, on a line with agent-check"
+            self._reload_for(service, name, change)
             if found.agent is AgentCheck.ON:  # the agent check overrides any weight that we set
                 return
-        is_out = not _takes_traffic(server) and (weight, found.state) != (server.weight, state)
+        state = state_in_haproxy(server)
+        weight = self._prepare_for_state(service, server, found, state)
         # The agent may have ended the maintenance of a `disabled` line, which `found` does not show.
-        may_be_in = found.agent is AgentCheck.ON and server.is_by_hand
-        if may_be_in or (found.agent is AgentCheck.ON and is_out):
-            self._disable_agent(service, found)
-            weight = 0
-        is_added = found.check_off and not found.checked and found.state is AdminState.MAINT
-        is_taken_out = state is AdminState.MAINT and server.weight == 0
-        # As in `_take_out`, a weight of 0 may be outdated. Disabling an agent check has just set it.
-        may_have_weight = is_taken_out and found.state is not state and found.agent is not AgentCheck.ON
-        # The rest of an addition was cut off, or a tag asks for maintenance. With a weight, that would look manual.
-        if ((is_added or is_taken_out) and weight > 0) or may_have_weight:
-            self._act(SetWeight(service, name, 0))
-            weight = 0
-        if found.state is not state or may_be_in:
-            # No check ran in maintenance, and a roll has restarted the application meanwhile.
-            is_back = service in self._context.cookies and (found.state, state) == (AdminState.MAINT, AdminState.READY)
-            needs_check = is_back and (service, name) not in self._context.returning
-            self._act(SetState(service, name, state, needs_check and is_on("check", self._options(service, name))))
+        may_have_lost_state = found.agent is AgentCheck.ON and server.is_by_hand
+        if found.state is not state or may_have_lost_state:
+            self._set_state(service, found, state)
         self._update_checks((service, name), found)
         if weight != server.weight or found.is_untried:
             self._update_weight(service, server, found, weight)
+
+    def _reload_for(self, service: str, name: str, change: str) -> None:
+        self.reasons.append(Reason(ReasonKind.SERVER_CHANGED, f"{service}/{name}: {change}"))
+
+    def _prepare_for_state(self, service: str, server: Server, found: RunningServer, state: AdminState) -> int:
+        """Disable the agent check and set weight 0, where `state` needs that first. Return the weight afterwards."""
+        weight = found.weight
+        has_agent = found.agent is AgentCheck.ON
+        goes_out = not _takes_traffic(server) and (weight, found.state) != (server.weight, state)
+        if has_agent and (server.is_by_hand or goes_out):
+            self._disable_agent(service, found)
+            weight = 0
+        is_half_added = found.check_off and not found.checked and found.state is AdminState.MAINT
+        is_maint_by_tag = state is AdminState.MAINT and server.weight == 0
+        # With a weight, either maintenance would look like a manual state.
+        would_look_manual = (is_half_added or is_maint_by_tag) and weight > 0
+        # As in `_take_out`, a weight of 0 may be outdated. Disabling an agent check has just set it.
+        may_have_weight = is_maint_by_tag and found.state is not state and not has_agent
+        if would_look_manual or may_have_weight:
+            self._act(SetWeight(service, server.name, 0))
+            weight = 0
+        return weight
+
+    def _set_state(self, service: str, found: RunningServer, state: AdminState) -> None:
+        """Set the state. With sticky cookies, a server that leaves maintenance is down until its check passes."""
+        name = found.name
+        leaves_maintenance = found.state is AdminState.MAINT and state is AdminState.READY
+        # No check ran in maintenance, and a roll has restarted the application meanwhile.
+        ends_cookie_drain = leaves_maintenance and service in self._context.cookies
+        needs_check = ends_cookie_drain and (service, name) not in self._context.returning
+        self._act(SetState(service, name, state, needs_check and is_on("check", self._options(service, name))))
 
     def _options(self, service: str, name: str) -> Sequence[str]:
         return self._desired.contents.options.get((service, name), ()) if self._desired.contents else ()
 
     def _update_checks(self, key: ServerKey, found: RunningServer) -> None:
+        """Disable the checks of a server that panic mode forces up, and enable those of any other."""
         if key in self._desired.forced:
             if not (found.check_off and found.up):
                 self._act(IgnoreChecks(*key))
@@ -312,9 +358,13 @@ class RuntimeStep:
             self._act(EnableChecks(*key))
 
     def _update_weight(self, service: str, server: Server, found: RunningServer, weight: int) -> None:
+        """Give a server its desired weight, unless it has to pass a check first.
+
+        `weight` is what it has after the earlier actions of this step.
+        """
         name = server.name
         awaits_first_check = (weight == 0 or found.is_untried) and _takes_traffic(server) and not found.checked
-        if awaits_first_check and not self._has_passed_probe(service, server, found):
+        if awaits_first_check and not self._use_passed_probe(service, server, found):
             self.waits.append(Wait(service, name, FIRST_CHECK))
             self._probe_if_skipped(service, server, found)
             if not found.is_untried:
@@ -338,8 +388,8 @@ class RuntimeStep:
 
     # --- first checks that HAProxy has skipped ---------------------------------------------------------------------
 
-    def _has_passed_probe(self, service: str, server: Server, found: RunningServer) -> bool:
-        """If so, the server gets the result, and the probe is removed."""
+    def _use_passed_probe(self, service: str, server: Server, found: RunningServer) -> bool:
+        """If the server's probe has passed, give the server that result, remove the probe, and return True."""
         key = service, found.name
         if not probes.has_passed(self._running.probes.get(key), server):
             return False
@@ -348,7 +398,9 @@ class RuntimeStep:
         return True
 
     def _probe_if_skipped(self, service: str, server: Server, found: RunningServer) -> None:
-        key, context = (service, found.name), self._context
+        """Give a server a probe if its first check is late or was overtaken, and keep one that it has."""
+        key = service, found.name
+        context = self._context
         since = context.unchecked.get(key)
         if since is None or found.rising:  # a server that is down needs `rise` checks of its own
             return
@@ -399,43 +451,45 @@ class RuntimeStep:
             wanted = backend.by_name.get(name)
             return _takes_traffic(wanted) if wanted else (service, name) in self._static
 
-        return any(each.serves and stays(name) for name, each in self._with_static.get(service, {}).items())
+        return any(each.serves and stays(name) for name, each in self._backends_with_static.get(service, {}).items())
 
     def _is_past_deadline(self, service: str, name: str) -> bool:
         context = self._context
-        return context.now >= context.departed.get((service, name), context.now) + context.drain_s
+        departed_at = context.departed.get((service, name), context.now)
+        return context.now >= departed_at + context.drain_s
 
     def _away_step(self, service: str, server: Server, found: RunningServer, *, by_maintenance: bool) -> None:
         """Take the next step of a removal, but keep the server and its weight."""
         name = server.name
         sessions = self._running.sessions.get((service, name))
-        is_over = sessions == 0 or (sessions is not None and self._is_past_deadline(service, name))
-        if found.state is AdminState.DRAIN and not (is_over or by_maintenance):
+        is_drained = sessions == 0 or (sessions is not None and self._is_past_deadline(service, name))
+        if found.state is AdminState.DRAIN and not (is_drained or by_maintenance):
             server = replace(server, state=AdminState.DRAIN)  # maintenance may cut its requests
         self._update(service, server, found)
-        if not is_over:
-            self.waits.append(Wait(service, name, "running requests"))
+        if not is_drained:
+            self.waits.append(Wait(service, name, _RUNNING_REQUESTS))
         elif sessions:
             self._act(CutSessions(service, name, sessions))
 
     def _remove_step(self, service: str, server: RunningServer, *, by_maintenance: bool) -> None:
+        """Take the next step of a removal: out of the traffic, wait for its requests, delete."""
         name = server.name
         sessions = self._running.sessions.get((service, name))
         if server.agent is AgentCheck.ON and server.out_by_agent is AdminState.MAINT:
             self._act(DisableAgent(service, name))
             self._take_out(service, name)  # if that maintenance ended, its sticky clients would return
-            self.waits.append(Wait(service, name, "running requests"))
+            self.waits.append(Wait(service, name, _RUNNING_REQUESTS))
         elif server.agent is AgentCheck.ON:
             self._disable_agent(service, server)
-            self.waits.append(Wait(service, name, "running requests"))
+            self.waits.append(Wait(service, name, _RUNNING_REQUESTS))
         elif by_maintenance and server.state is not AdminState.MAINT:
             self._take_out(service, name)
-            self.waits.append(Wait(service, name, "running requests"))
+            self.waits.append(Wait(service, name, _RUNNING_REQUESTS))
         elif server.weight > 0 and server.state is AdminState.READY:
             self._act(SetWeight(service, name, 0))
-            self.waits.append(Wait(service, name, "running requests"))
+            self.waits.append(Wait(service, name, _RUNNING_REQUESTS))
         elif sessions is None:
-            self.waits.append(Wait(service, name, "running requests"))
+            self.waits.append(Wait(service, name, _RUNNING_REQUESTS))
         elif sessions > 0 and not self._is_past_deadline(service, name):
             self.waits.append(Wait(service, name, f"{sessions} running requests"))
         else:
@@ -446,7 +500,7 @@ class RuntimeStep:
             self._act(RemoveServer(service, name))
 
     def _take_out(self, service: str, name: str) -> None:
-        """Put a server into maintenance, with weight 0 so that it is not taken for a manual override.
+        """Put a server into maintenance, with weight 0 so that it is not taken for a manual state.
 
         A weight that was seen as 0 is set too: HAProxy may have restarted since, with the weight of the file.
         """
@@ -464,16 +518,15 @@ class RuntimeStep:
         return False
 
 
-def _stay(backend: Backend, found: Mapping[str, RunningServer], *, is_awaited: bool) -> frozenset[str]:
+def _kept_until_replaced(backend: Backend, found: Mapping[str, RunningServer], *, is_awaited: bool) -> frozenset[str]:
     """Return the servers that are to be taken out, but keep their traffic for now.
 
     Without them no server would serve, and another one is about to: after its checks, in panic mode, or because
     a reload adds a static server.
     """
-    if any(
-        _takes_traffic(server) and server.name in found and _serves(found[server.name]) for server in backend.servers
-    ):
-        return frozenset()
+    for server in backend.servers:
+        if _takes_traffic(server) and server.name in found and _serves(found[server.name]):
+            return frozenset()
     serving = frozenset(name for name, server in found.items() if _serves(server))
     wanted = {server.name for server in backend.servers if _takes_traffic(server)}
     is_about_to = any(name not in found or _is_about_to_serve(found[name]) for name in wanted)
@@ -481,7 +534,7 @@ def _stay(backend: Backend, found: Mapping[str, RunningServer], *, is_awaited: b
 
 
 def _is_about_to_serve(found: RunningServer) -> bool:
-    return not _is_in(found) or found.is_untried or found.rising
+    return not _is_enabled(found) or found.is_untried or found.rising
 
 
 def _takes_traffic(server: Server) -> bool:
@@ -497,29 +550,34 @@ def _has_stale_initial_weight(server: Server, found: RunningServer) -> bool:
     return has_agent and server.weight not in (0, found.initial_weight)
 
 
-def _is_in(found: RunningServer) -> bool:
+def _is_enabled(found: RunningServer) -> bool:
     return found.weight > 0 and found.state is AdminState.READY
 
 
 def _serves(found: RunningServer) -> bool:
-    return _is_in(found) and found.up
+    return _is_enabled(found) and found.up
 
 
 def compare(
-    desired: Desired, running: Running, context: PlanningContext | None, text: tuple[Reason, ...] | None = None
+    desired: Desired,
+    running: Running,
+    context: PlanningContext | None,
+    config_reasons: tuple[Reason, ...] | None = None,
 ) -> Plan:
     """Return the next step toward the desired state; without a `context`, by reloads alone.
 
-    `text` are the reasons to reload besides servers; by default the config hashes are compared. Static servers are
-    part of the configuration, and are not compared here.
+    `config_reasons` are the reasons to reload besides servers; by default the config hashes are compared. Static
+    servers are part of the configuration, and are not compared here.
     """
-    found = structure_reasons(desired, running) if text is None else text
+    if config_reasons is None:
+        config_reasons = structure_reasons(desired, running)
     if context is None:
-        own = desired.contents.template_servers if desired.contents else {}
-        reasons = (*found, *_all_reasons(desired, MembersOnly().of(running, own)))
+        static = desired.contents.template_servers if desired.contents else {}
+        without_static = MembersOnly().of(running, static)
+        reasons = (*config_reasons, *_all_reasons(desired, without_static))
         return Reload(reasons) if reasons else Nothing()
-    step = RuntimeStep(desired, running, context, found)
-    step.take()
+    step = RuntimeStep(desired, running, context, config_reasons)
+    step.build()
     if step.reasons:
         return Reload(tuple(step.reasons), tuple(step.actions), tuple(step.waits))
     if step.actions or step.waits:
@@ -554,6 +612,7 @@ def _as_in_file(server: Server) -> Server:
 
 
 def _all_reasons(desired: Desired, running: Running) -> Iterator[Reason]:
+    """Yield each difference between desired and running servers as a reason to reload."""
     for backend in desired.backends:
         # HAProxy leaves a backend without servers out of `show servers state`.
         yield from _server_reasons(backend, running.backends.get(backend.service, {}))
@@ -574,13 +633,13 @@ def _server_reasons(backend: Backend, running: Mapping[str, RunningServer]) -> I
         label = f"{backend.service}/{server.name}"
         if found is None:
             yield Reason(ReasonKind.SERVER_ADDED, f"{label} at {server.address} port {server.port}")
-        elif changed := _changed(server, found):
+        elif changed := _changed_fields(server, found):
             yield Reason(ReasonKind.SERVER_CHANGED, f"{label}: {', '.join(changed)}")
     for name in sorted(running.keys() - wanted):
         yield Reason(ReasonKind.SERVER_REMOVED, f"{backend.service}/{name}")
 
 
-def _changed(server: Server, running: RunningServer) -> list[str]:
+def _changed_fields(server: Server, running: RunningServer) -> list[str]:
     pairs: tuple[tuple[str, object, object], ...] = (
         ("id", running.id, server.id),
         ("address", running.address, server.address),

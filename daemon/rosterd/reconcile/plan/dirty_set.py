@@ -17,7 +17,7 @@ from rosterd.model import (
 )
 from rosterd.model.layered import changed_keys
 
-NOTHING: Final[Mapping[str, RunningServer]] = {}
+_NO_SERVERS: Final[Mapping[str, RunningServer]] = {}
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,9 +33,13 @@ class DirtySet:
     found: Mapping[str, Mapping[str, RunningServer]] = field(default_factory=dict)
 
     def after(self, desired: Desired, running: Running) -> DirtySet:
-        wanted, found, names = desired.lines, running.backends, {}
-        for service in sorted(changed_keys(self.wanted, wanted).union(changed_keys(self.found, found), self.names)):
-            if service in wanted and (dirty := frozenset(self._of_service(service, wanted[service], found))):
+        """Return the set for these two sides."""
+        wanted = desired.lines
+        found = running.backends
+        to_visit = changed_keys(self.wanted, wanted).union(changed_keys(self.found, found), self.names)
+        names = {}
+        for service in sorted(to_visit):
+            if service in wanted and (dirty := frozenset(self._dirty_in(service, wanted[service], found))):
                 names[service] = dirty
         return DirtySet(names, wanted, found)
 
@@ -43,20 +47,22 @@ class DirtySet:
     def running(self) -> Iterator[tuple[ServerKey, Server | None, RunningServer]]:
         """Each dirty server that HAProxy runs, with its desired line: None if it is to be removed."""
         for service, names in self.names.items():
-            wanted, found = self.wanted[service], self.found.get(service, NOTHING)
+            wanted, found = self.wanted[service], self.found.get(service, _NO_SERVERS)
             for name in sorted(names):
                 if (server := found.get(name)) is not None:
                     yield (service, name), wanted.get(name), server
 
-    def _of_service(
+    def _dirty_in(
         self, service: str, wanted: Mapping[str, Server], backends: Mapping[str, Mapping[str, RunningServer]]
     ) -> Iterator[str]:
-        found = backends.get(service, NOTHING)
-        was_found = self.found.get(service, NOTHING) if service in self.wanted else NOTHING
+        found = backends.get(service, _NO_SERVERS)
+        was_found = self.found.get(service, _NO_SERVERS) if service in self.wanted else _NO_SERVERS
         changed = changed_keys(self.wanted.get(service, {}), wanted) | changed_keys(was_found, found)
         for name in changed.union(self.names.get(service, ())):
-            server, runs = wanted.get(name), found.get(name)
-            if (server or runs) and not (server and runs and _is_settled(server, runs)):
+            line = wanted.get(name)
+            server = found.get(name)
+            is_settled = _is_settled(line, server) if line and server else not (line or server)
+            if not is_settled:
                 yield name
 
 

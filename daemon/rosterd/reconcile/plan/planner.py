@@ -5,7 +5,7 @@ compares the rest of the configuration, and `Planner` remembers what a plan need
 
 - Any difference outside the server lines, or in the options of a server, is a reason to reload. With `reload.on_text`
   set to `warn` it is only reported, unless an edit caused it. The same holds for the order of backups.
-- A candidate that needs a new worker gets no runtime commands before its reload.
+- An edit on trial that needs a new worker gets no runtime commands before its reload.
 - What a reload cannot fix is no reason for one: a server that the template omits, or a difference that survived a
   reload with this very configuration. These are reported in `Planned.left`.
 """
@@ -15,6 +15,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from rosterd.config.revision import is_of_revision
 from rosterd.config.rollout import EditRollout
@@ -67,68 +68,70 @@ CHECK_LATE_S = 0.005
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PlannerInput:
-    """Everything that a plan is made from.
-
-    `text` is the worker's configuration. `seen` lacks the limits that come from the settings. `by_reload` forbids
-    runtime commands for once. `on_trial` marks a candidate that the last good revision can stand in for.
-    `reload_anyway` is a reason to reload whatever HAProxy runs. `left` survived a reload with this configuration.
-    """
+    """Everything that a plan is made from."""
 
     desired: Desired
     settings: Settings
     running: Running | None
     running_config: RunningConfig
     context: PlanningContext
+    """Still without the limits that come from the settings."""
     by_reload: bool = False
+    """Forbids runtime commands in this plan."""
     on_trial: bool = False
+    """True for an edit that the last good revision can stand in for."""
     reload_anyway: str = ""
+    """A reason to reload whatever HAProxy runs."""
     left: frozenset[Reason] = field(default_factory=frozenset)
+    """The differences that survived a reload with this configuration."""
     held: tuple[Reason, ...] = ()
     """Reasons that back off, so that no step may count on their reload."""
     cookies: frozenset[str] = frozenset()
     """The services that are sticky by cookie."""
     facts: Mapping[str, BackendFacts] = field(default_factory=dict)
     returning: frozenset[ServerKey] = frozenset()
+    """See `PlanningContext.returning`."""
 
 
 def next_plan(inputs: PlannerInput) -> Planned:
+    """Return the next step toward the desired state, with the differences that it leaves."""
     if inputs.reload_anyway:
         return Planned(Reload((Reason(ReasonKind.STRUCTURE, inputs.reload_anyway),)))
     running = inputs.running
     if running is None:
         return Planned(None)
-    backends = _backends(inputs, running)
-    found = _text_difference(inputs, running, backends)
+
+    backends = _backend_changes(inputs, running)
+    difference = _config_difference(inputs, running, backends)
+    is_only_reported = inputs.settings.reload.on_text == "warn" and not difference.is_edit
+    reasons = () if is_only_reported else tuple(each for each in difference.reasons if each not in inputs.held)
+    closed = frozenset() if is_only_reported or difference.is_edit else difference.services
+
     desired, omitted = _without_omitted(with_leaving(inputs.desired, backends.gone))
-    is_only_reported = inputs.settings.reload.on_text == "warn" and not found.is_edit
-    reasons = () if is_only_reported else tuple(each for each in found.reasons if each not in inputs.held)
-    closed = frozenset() if is_only_reported or found.is_edit else found.services
-    plan = with_backends(_plan(inputs, desired, running, reasons, closed), backends, running, inputs.running_config)
-    other_rules = _services_with_other_rules(inputs)
-    # A reload that brings services or rules, or takes services away, does so with their entries in the map.
-    brings_entries = backends.reasons or backends.new or backends.gone or other_rules
-    if not (isinstance(plan, Reload) and (brings_entries or _new_services(inputs))):
-        plan = _with_hosts(plan, inputs, running)
-    if isinstance(plan, Reload):  # a new server may be the one that asks for the new rules, or lacks the route
-        plan = without_servers_of(plan, other_rules | _services_that_lose_routes(inputs))
-    # A candidate either gets a new worker, or is accepted first.
+    plan = _plan_servers(inputs, desired, running, reasons, closed)
+    plan = with_backends(plan, backends, running, inputs.running_config)
+    plan = _with_routes(plan, inputs, running, backends)
+
+    # An edit on trial either gets a new worker, or is accepted first.
     misplaced = () if inputs.on_trial else tuple(misplaced_backups(desired, running))
     if not is_only_reported:
         plan = _with_reasons(plan, misplaced)
+
     ineffective: tuple[Reason, ...] = ()
     if isinstance(plan, Reload):
         ineffective = tuple(reason for reason in plan.reasons if reason in inputs.left)
-        plan = _without(replace(plan, lines=found.lines), ineffective + inputs.held)
-    left = (*omitted, *(found.reasons + misplaced if is_only_reported else ()), *ineffective)
-    return Planned(plan, left, ineffective, found.lines)
+        plan = _without_reasons(replace(plan, lines=difference.lines), ineffective + inputs.held)
+    reported = difference.reasons + misplaced if is_only_reported else ()
+    return Planned(plan, left=(*omitted, *reported, *ineffective), ineffective=ineffective, lines=difference.lines)
 
 
 def is_trial_by_reload(inputs: PlannerInput) -> bool:
-    """True for a candidate that needs a new worker."""
+    """True for an edit on trial that needs a new worker."""
     running = inputs.running
     if running is None or not inputs.on_trial:
         return False
-    return bool(_text_difference(inputs, running, _backends(inputs, running)).reasons)
+    backends = _backend_changes(inputs, running)
+    return bool(_config_difference(inputs, running, backends).reasons)
 
 
 def differences_left(desired: Desired, running: Running) -> tuple[Reason, ...]:
@@ -139,9 +142,10 @@ def differences_left(desired: Desired, running: Running) -> tuple[Reason, ...]:
     return plan.reasons if isinstance(plan, Reload) else ()
 
 
-def _plan(
+def _plan_servers(
     inputs: PlannerInput, desired: Desired, running: Running, reasons: tuple[Reason, ...], closed: frozenset[str]
 ) -> Plan:
+    """Return the step for the servers. `reasons` are those to reload that are known already."""
     if inputs.on_trial and reasons:
         return Reload(reasons)
     proxy = inputs.settings.proxy
@@ -151,27 +155,45 @@ def _plan(
         # No file can express a manual drain, which would thus be a reason to reload for ever.
         plan = compare(without_manual_drains(desired), running, None, reasons)
     else:
-        check_s = proxy.health_check_spread_s + CHECK_LATE_S
-        awaited = _awaited(desired, running) if reasons else frozenset()
-        context = replace(
-            inputs.context, drain_s=proxy.drain_timeout_s, check_s=check_s, closed=closed, awaited=awaited
-        )
-        context = replace(context, cookies=inputs.cookies, facts=inputs.facts, returning=inputs.returning)
         alpn_checks = AlpnChecks(running, inputs.running_config)
-        context = replace(context, lost=alpn_checks.restartable(context.lost))
+        context = replace(
+            inputs.context,
+            drain_s=proxy.drain_timeout_s,
+            check_s=proxy.health_check_spread_s + CHECK_LATE_S,
+            closed=closed,
+            awaited=_awaiting_static(desired, running) if reasons else frozenset(),
+            cookies=inputs.cookies,
+            facts=inputs.facts,
+            returning=inputs.returning,
+            lost=alpn_checks.restartable(inputs.context.lost),
+        )
         plan = alpn_checks.guarded(compare(desired, running, context, reasons))
     return Reload(plan.reasons) if inputs.on_trial and isinstance(plan, Reload) else plan
 
 
-def _backends(inputs: PlannerInput, running: Running) -> BackendChanges:
+def _backend_changes(inputs: PlannerInput, running: Running) -> BackendChanges:
     by_reload = inputs.by_reload or inputs.settings.proxy.apply_mode == "reload"
     refused = None if by_reload else inputs.context.refused
     return backend_changes(inputs.desired, running, inputs.running_config, refused)
 
 
+def _with_routes(plan: Plan, inputs: PlannerInput, running: Running, backends: BackendChanges) -> Plan:
+    """Return the plan with the changes of routes, and without the servers that have to wait for those."""
+    other_rules = _services_with_other_rules(inputs)
+    # A reload that brings services or rules, or takes services away, does so with their entries in the map.
+    brings_entries = backends.reasons or backends.new or backends.gone or other_rules
+    if not (isinstance(plan, Reload) and (brings_entries or _new_services(inputs))):
+        plan = _with_hosts(plan, inputs, running)
+    if isinstance(plan, Reload):  # a new server may be the one that asks for the new rules, or lacks the route
+        plan = without_servers_of(plan, other_rules | _services_that_lose_routes(inputs))
+    return plan
+
+
 def _with_hosts(plan: Plan, inputs: PlannerInput, running: Running) -> Plan:
     """Return the plan with the changes of the map of host names, which a new worker reads from its file."""
-    contents, known, proxy = inputs.desired.contents, inputs.running_config.contents, inputs.settings.proxy
+    contents = inputs.desired.contents
+    known = inputs.running_config.contents
+    proxy = inputs.settings.proxy
     if contents is None or (inputs.on_trial and isinstance(plan, Reload)):
         return plan
     before = known.hosts if known else {}
@@ -183,14 +205,22 @@ def _with_hosts(plan: Plan, inputs: PlannerInput, running: Running) -> Plan:
         changes = tuple(each for each in changes if each.command == "del" or each.service not in awaiting)
     if not changes:
         return plan
-    refused = inputs.context.refused
-    obstacle = next((f"host {each.host}: HAProxy refused: {refused[each]}" for each in changes if each in refused), "")
-    if lacking := inputs.running_config.added_backends.intersection(steered_services(contents.hosts)):
-        obstacle = f"service {min(lacking)} was added at run time, without the rule by which rosterd chooses a server"
-    if known is None or obstacle or inputs.by_reload or proxy.apply_mode == "reload" or not is_word(path):
+    obstacle = _map_obstacle(inputs, contents.hosts, changes)
+    by_reload = inputs.by_reload or proxy.apply_mode == "reload"
+    if known is None or obstacle or by_reload or not is_word(path):
         reason = Reason(ReasonKind.TEXT, obstacle or f"host names: {len(changes)} changed")
         return _with_reasons(plan, (reason,))
-    return Runtime(changes, ()) if isinstance(plan, Nothing) else replace(plan, actions=_around(plan.actions, changes))
+    if isinstance(plan, Nothing):
+        return Runtime(changes, ())
+    return replace(plan, actions=_with_host_changes(plan.actions, changes))
+
+
+def _map_obstacle(inputs: PlannerInput, hosts: Mapping[str, str], changes: Iterable[HostChange]) -> str:
+    """Return why the map cannot be changed to `hosts` at run time; empty if it can."""
+    if lacking := inputs.running_config.added_backends.intersection(steered_services(hosts)):
+        return f"service {min(lacking)} was added at run time, without the rule by which rosterd chooses a server"
+    refused = inputs.context.refused
+    return next((f"host {each.host}: HAProxy refused: {refused[each]}" for each in changes if each in refused), "")
 
 
 def _with_reasons(plan: Plan, reasons: tuple[Reason, ...]) -> Plan:
@@ -202,8 +232,8 @@ def _with_reasons(plan: Plan, reasons: tuple[Reason, ...]) -> Plan:
     return Reload(reasons, plan.actions, plan.waits) if isinstance(plan, Runtime) else Reload(reasons)
 
 
-def _around(actions: tuple[Action, ...], changes: tuple[HostChange, ...]) -> tuple[Action, ...]:
-    """A service gets its rules before any new server, and its routes after them."""
+def _with_host_changes(actions: tuple[Action, ...], changes: tuple[HostChange, ...]) -> tuple[Action, ...]:
+    """Put the changes of the map in order: a service gets its rules before any new server, and its routes after."""
     rules = dict.fromkeys(each for each in changes if each.name.endswith(RULES) and each.command != "del")
     return (*rules, *actions, *(each for each in changes if each not in rules))
 
@@ -219,7 +249,9 @@ def _services_with_other_rules(inputs: PlannerInput) -> frozenset[str]:
 
 def _services_that_lose_routes(inputs: PlannerInput) -> frozenset[str]:
     """Return the services that still get the requests of a route which is to lead to a new service."""
-    contents, known, new = inputs.desired.contents, inputs.running_config.contents, set(_new_services(inputs))
+    contents = inputs.desired.contents
+    known = inputs.running_config.contents
+    new = set(_new_services(inputs))
     if contents is None or known is None or not new:
         return frozenset()
     return frozenset(service for key, service in known.hosts.items() if contents.hosts.get(key) in new)
@@ -233,14 +265,15 @@ def _new_services(inputs: PlannerInput) -> list[str]:
     return [each.service for each in inputs.desired.backends if each.service not in there]
 
 
-def _awaited(desired: Desired, running: Running) -> frozenset[str]:
+def _awaiting_static(desired: Desired, running: Running) -> frozenset[str]:
     """Return the services with a static server that HAProxy does not run yet."""
-    own = desired.contents.template_servers if desired.contents else {}
-    return frozenset(service for service, name in own if name not in running.backends.get(service, {}))
+    static = desired.contents.template_servers if desired.contents else {}
+    return frozenset(service for service, name in static if name not in running.backends.get(service, {}))
 
 
-def _without(plan: Reload, ineffective: tuple[Reason, ...]) -> Plan:
-    reasons = tuple(reason for reason in plan.reasons if reason not in ineffective)
+def _without_reasons(plan: Reload, dropped: tuple[Reason, ...]) -> Plan:
+    """Return the plan without these reasons. If no reason remains, only its actions and waits do."""
+    reasons = tuple(reason for reason in plan.reasons if reason not in dropped)
     if reasons:
         return replace(plan, reasons=reasons)
     return Runtime(plan.actions, plan.waits) if plan.actions or plan.waits else Nothing()
@@ -273,7 +306,8 @@ class _Difference:
     is_edit: bool = False
 
 
-def _text_difference(inputs: PlannerInput, running: Running, backends: BackendChanges) -> _Difference:
+def _config_difference(inputs: PlannerInput, running: Running, backends: BackendChanges) -> _Difference:
+    """Compare the desired configuration with the worker's, apart from which servers they have."""
     desired, known = inputs.desired, inputs.running_config
     contents = desired.contents
     if contents is None or not running.structure:
@@ -288,33 +322,38 @@ def _text_difference(inputs: PlannerInput, running: Running, backends: BackendCh
         return _Difference(reasons, lines, services, is_edit=bool(backends.reasons) or inputs.on_trial)
     if known.contents is not None:
         lines = (*frame_changes(known.contents, contents), *lines)
-    detail = _in_figures(lines, known, f"{running.structure} to {desired.structure}")
+    detail = _summary(lines, known, f"{running.structure} to {desired.structure}")
     if is_of_revision(desired.structure, running.structure):
-        cause = "declared services" if inputs.settings.declared else "text that depends on the servers"
-        if new := _new_services(inputs):
-            cause = f"members have declared {', '.join(new[:NAMES_SHOWN])}{' and more' if new[NAMES_SHOWN:] else ''}"
-        reason = Reason(ReasonKind.TEXT, f"{cause}: {detail}")
+        reason = Reason(ReasonKind.TEXT, f"{_cause_without_edit(inputs)}: {detail}")
         return _Difference((reason, *(change.reason for change in changed)), lines, services)
     reason = Reason(ReasonKind.STRUCTURE, f"template or settings: {detail}")
     return _Difference((reason,), lines, services, is_edit=True)
 
 
-def _in_figures(lines: tuple[LineChange, ...], known: RunningConfig, digests: str) -> str:
+def _cause_without_edit(inputs: PlannerInput) -> str:
+    """Return why the configuration has changed although settings and template have not."""
+    if new := _new_services(inputs):
+        more = " and more" if new[NAMES_SHOWN:] else ""
+        return f"members have declared {', '.join(new[:NAMES_SHOWN])}{more}"
+    return "declared services" if inputs.settings.declared else "text that depends on the servers"
+
+
+def _summary(lines: tuple[LineChange, ...], known: RunningConfig, digests: str) -> str:
     if known.contents is None:
         return f"{digests}; the text that HAProxy runs is not known"
     if not lines:
         return f"{digests}; no line that is there now differs"
     added = sum(1 for line in lines if line.is_added)
-    return f"{_number(added)} added, {_number(len(lines) - added)} removed"
+    return f"{_count_of_lines(added)} added, {_count_of_lines(len(lines) - added)} removed"
 
 
-def _number(lines: int) -> str:
+def _count_of_lines(lines: int) -> str:
     return f"{lines} line{'' if lines == 1 else 's'}"
 
 
 @dataclass(frozen=True, slots=True)
 class _OptionsChange:
-    """Servers of one service that have the same options and should have the same others; `old` is None if unknown."""
+    """Servers of one service whose options change in the same way; `old` is None if unknown."""
 
     service: str
     names: tuple[str, ...]
@@ -352,14 +391,13 @@ def _changed_options(
         old, new = known.options.get(key), wanted.get(key)
         if new is not None and old != new and name in running.backends.get(service, {}):
             groups.setdefault((service, old, new), []).append(name)
-    mixed = _mixed(wanted) if any(old is None for _, old, _ in groups) else frozenset()
+    mixed = _services_with_mixed_options(wanted) if any(old is None for _, old, _ in groups) else frozenset()
     for (service, old, new), names in groups.items():
         if old is not None or service in mixed:
             yield _OptionsChange(service, tuple(sorted(names)), old, new)
 
 
-def _mixed(wanted: Mapping[ServerKey, Options]) -> frozenset[str]:
-    """The services whose servers do not all have the same options."""
+def _services_with_mixed_options(wanted: Mapping[ServerKey, Options]) -> frozenset[str]:
     found: dict[str, set[Options]] = {}
     for (service, _), options in wanted.items():
         found.setdefault(service, set()).add(options)
@@ -388,24 +426,34 @@ class WorkerState:
     """The first checks that the daemon has begun."""
 
 
+class _LeftByReload(NamedTuple):
+    """The text that the last reload has loaded, and how the new worker still differed from it."""
+
+    text: str = ""
+    reasons: frozenset[Reason] = frozenset()
+
+
 class Planner:
+    """Calls `next_plan` in each pass, with what it remembers of earlier passes."""
+
     def __init__(self, rollout: EditRollout, membership: Membership) -> None:
         self.planned = Planned(None)
         self._rollout = rollout
         self._membership = membership
         self.transitions = Transitions()
         self._converged: Desired | None = None
-        self._text = RunningConfig()
+        """The desired state that HAProxy ran at the last plan. A later difference from the same one is drift."""
+        self._running_config = RunningConfig()
         self._members_only = MembersOnly()
-        self._left: tuple[str, frozenset[Reason]] = ("", frozenset())
+        self._left = _LeftByReload()
         self._survivors = Survivors()
 
     def knows_config_of(self, running: Running) -> bool:
-        return running.pid == self._text.pid
+        return running.pid == self._running_config.pid
 
     def running_map(self) -> Mapping[str, str]:
         """Return the entries of the worker's map, as far as they are known."""
-        return self._text.contents.hosts if self._text.contents else {}
+        return self._running_config.contents.hosts if self._running_config.contents else {}
 
     def learn_config(self, desired: Desired, running: Running, *, on_disk: str | None, good: str | None) -> None:
         """Find the configuration of a worker that this process did not start by a reload.
@@ -413,24 +461,28 @@ class Planner:
         When the daemon starts, the file may be newer than the worker. A HAProxy that restarts later has read the
         file.
         """
-        texts: Iterable[str | None] = (good, on_disk) if self._text.pid == 0 else (on_disk, good)
-        own = template_servers_of(desired, running, self._rollout.newest, self._rollout.last_good_or_candidate)
-        self._text = find_config(texts, running, own)
+        is_first_worker = self._running_config.pid == 0
+        texts = (good, on_disk) if is_first_worker else (on_disk, good)
+        static = template_servers_of(desired, running, self._rollout.newest, self._rollout.last_good_or_candidate)
+        self._running_config = find_config(texts, running, static)
         if on_disk == desired.text:  # it lacks only what is set at run time, such as the weights of zones
             self._converged = None
 
     def learn_map(self, entries: Mapping[str, str] | None) -> None:
-        """Take the entries that this worker shows, in place of those of its file."""
-        self._text = self._text.with_map(entries)
+        """Record the map entries that this worker shows, in place of those of its file."""
+        self._running_config = self._running_config.with_map(entries)
 
     def plan(self, goal: Goal, worker: WorkerState, now: float) -> Planned:
-        outcome, on_trial = goal.outcome, goal.is_on_trial and not self._rollout.goes_back
-        if not (on_trial and is_trial_by_reload(self._inputs(outcome, worker, now, on_trial=True))):
-            self._note_transitions(outcome, worker.running, now)
+        outcome = goal.outcome
+        on_trial = goal.is_on_trial and not self._rollout.goes_back
+        # While an edit waits for its reload, the servers follow the last good revision: see `_plan_meanwhile`.
+        waits_for_reload = on_trial and is_trial_by_reload(self._inputs(outcome, worker, now, on_trial=True))
+        if not waits_for_reload:
+            self._update_transitions(outcome, worker.running, now)
         inputs = self._inputs(outcome, worker, now, on_trial=on_trial)
         planned = self._hold_survivors(next_plan(inputs), inputs, now)
         if isinstance(planned.plan, Reload):
-            meanwhile = self._meanwhile(goal.fallback, worker, now) if goal.is_on_trial else planned.plan
+            meanwhile = self._plan_meanwhile(goal.fallback, worker, now) if goal.is_on_trial else planned.plan
             planned = replace(planned, meanwhile=meanwhile)
         self.planned = planned
         return planned
@@ -454,7 +506,8 @@ class Planner:
     def is_drift(self, planned: Planned, desired: Desired) -> bool:
         """True if HAProxy has changed although the desired state has not."""
         if isinstance(planned.plan, Nothing):
-            self._converged, self._text = desired, self._text.sharing_options_of(desired)
+            self._converged = desired
+            self._running_config = self._running_config.sharing_options_of(desired)
             return False
         if planned.plan is None:
             return False
@@ -464,38 +517,52 @@ class Planner:
         return converged == desired and not has_leavers
 
     def expect_new_worker(self) -> None:
-        """A new worker differs for a moment, which is no drift."""
+        """Keep the next plan from counting as drift: a new worker differs for a moment."""
         self._converged = None
 
     def record_actions(self, done: tuple[Action, ...], desired: Desired, now: float) -> None:
-        """Note that added servers have the options of the desired configuration, and await their first check."""
+        """Record that added servers have the options of the desired configuration, and await their first check."""
         self.transitions.record_actions(done, now)
-        self._text = self._text.after(done, desired)
+        self._running_config = self._running_config.after(done, desired)
 
     def record_reload(self, desired: Desired, pid: int, running: Running | None) -> str:
-        """Note that worker `pid` has loaded the desired configuration; return how it differs, empty if it does not."""
-        self._text = config_of(desired, pid)
+        """Record that worker `pid` has loaded the desired configuration; return how it differs, if it does."""
+        self._running_config = config_of(desired, pid)
         if running is None:
             return "it does not answer on its runtime socket"
         self.transitions.record_reload(running)
-        self._survivors.record_reload(
-            self.planned.plan.reasons if isinstance(self.planned.plan, Reload) else (), desired
-        )
+        plan = self.planned.plan
+        self._survivors.record_reload(plan.reasons if isinstance(plan, Reload) else (), desired)
         left = differences_left(desired, running)
-        self._left = desired.text, frozenset(left)
+        self._left = _LeftByReload(desired.text, frozenset(left))
         details = "; ".join(reason.detail for reason in left[:MAX_DIFFERENCES_SHOWN])
         return f"it still differs: {details}" if left else ""
 
-    def _meanwhile(self, fallback: Outcome | None, worker: WorkerState, now: float) -> Plan:
-        """Return the plan by the last good revision while a candidate waits for its reload."""
+    def _plan_meanwhile(self, fallback: Outcome | None, worker: WorkerState, now: float) -> Plan:
+        """Return the plan by the last good revision while an edit on trial waits for its reload."""
         if fallback is None or worker.running is None:
             return Nothing()
-        self._note_transitions(fallback, worker.running, now)
+        self._update_transitions(fallback, worker.running, now)
         return next_plan(self._inputs(fallback, worker, now, on_trial=False)).plan or Nothing()
 
     def _inputs(self, outcome: Outcome, worker: WorkerState, now: float, *, on_trial: bool) -> PlannerInput:
-        transitions, (text, left) = self.transitions, self._left
+        transitions = self.transitions
+        context = PlanningContext(
+            now,
+            departed=transitions.departed,
+            may_serve_queue=frozenset(filter(outcome.may_serve_queue, transitions.departed)),
+            unchecked=transitions.unchecked,
+            overtaken=transitions.overtaken,
+            lost=worker.lost_checks,
+            refused=worker.refused,
+            own_checks=None if on_trial else OwnChecks(outcome, worker.first_checks),
+            polled_at=worker.polled_at,
+            dirty=transitions.dirty,
+            members_only=self._members_only,
+        )
         goes_back = "back to the last good settings and template" if self._rollout.goes_back else ""
+        # `outcome.text` is built on first use, so it is read only if the reload has left something.
+        left = self._left.reasons if self._left.reasons and self._left.text == outcome.text else frozenset()
         return PlannerInput(
             desired=outcome.desired,
             running=worker.running,
@@ -503,30 +570,18 @@ class Planner:
             cookies=outcome.revision.cookies,
             facts=outcome.revision.facts,
             returning=outcome.revision.steering.returning,
-            running_config=self._text,
-            context=PlanningContext(
-                now,
-                departed=transitions.departed,
-                may_serve_queue=frozenset(filter(outcome.may_serve_queue, transitions.departed)),
-                unchecked=transitions.unchecked,
-                overtaken=transitions.overtaken,
-                lost=worker.lost_checks,
-                refused=worker.refused,
-                own_checks=None if on_trial else OwnChecks(outcome, worker.first_checks),
-                polled_at=worker.polled_at,
-                dirty=transitions.dirty,
-                members_only=self._members_only,
-            ),
+            running_config=self._running_config,
+            context=context,
             by_reload=worker.by_reload,
             on_trial=on_trial,
             reload_anyway=goes_back or worker.silence or worker.certificate,
-            left=left if left and text == outcome.text else frozenset(),
+            left=left,
         )
 
-    def _note_transitions(self, outcome: Outcome, running: Running | None, now: float) -> None:
+    def _update_transitions(self, outcome: Outcome, running: Running | None, now: float) -> None:
         if outcome.revision.settings.proxy.apply_mode == "reload":
             self.transitions.forget()
         elif running is not None:
-            leaving = with_leaving(outcome.desired, leaving_services(outcome.desired, running, self._text))
+            leaving = with_leaving(outcome.desired, leaving_services(outcome.desired, running, self._running_config))
             of_members = self._members_only.of(running, self._membership.template_servers)
             self.transitions.update_from(leaving, of_members, now, outcome.away)

@@ -26,7 +26,7 @@ MAX_INTERVAL_S: Final = 1.0
 """HAProxy also takes `inter` as a timeout of the check. So a probe that has timed out is replaced by one whose interval
 is the time that the server has waited by then."""
 
-_CALM_AFTER_PASSING: Final = ("rise", "100", "fastinter", "1s")
+_SLOW_AFTER_PASSING: Final = ("rise", "100", "fastinter", "1s")
 """A probe that has passed is still rising, so `fastinter` applies. At their short `inter`, a few dozen probes would
 take a whole core, and a later timeout could overwrite the result."""
 
@@ -39,7 +39,7 @@ def has_passed(probe: Probe | None, server: Server) -> bool:
 
 def options_of(server_options: Options, *, has_cookies: bool) -> Options:
     """Return the options of a probe, apart from `inter`, from those with which its server is added."""
-    options = [*_CALM_AFTER_PASSING, *without(_NOT_COPIED, server_options)]
+    options = [*_SLOW_AFTER_PASSING, *without(_NOT_COPIED, server_options)]
     if has_cookies:  # at the server's address the probe would get the same dynamic cookie, about which HAProxy warns
         options += ("cookie", "probe")
     return tuple(options)

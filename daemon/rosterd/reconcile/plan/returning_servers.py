@@ -31,19 +31,22 @@ _RAMPS_AT_EACH_START: Final = (3, 4)
 class ReturningServers:
     def __init__(self) -> None:
         self.keys = frozenset[ServerKey]()
+        """The servers with `slowstart` that served before the restart, and have not failed a check since."""
         self.due_at: float | None = None
-        self._back_at: dict[ServerKey, float] = {}
+        self._returned_at: dict[ServerKey, float] = {}
         self._ramping = 0
+        """How many of them have returned and are ramping up."""
 
     def load_stored(self, text: str) -> None:
-        """Take the servers from the file that the daemon finds at its start."""
+        """Read the servers from the file that the daemon finds at its start."""
         if UNCONFIRMED in text and "slowstart" in text:
             self.keys = frozenset(_ramping_at_return(text))
 
     def update_from(self, running: Running, now: float) -> None:
+        """Record which servers have returned, and set the time of the reload."""
         if not self.keys:
             return
-        is_over = not self._ramping and now >= self._last_chance
+        is_over = not self._ramping and now >= self._deadline
         if is_over or version_of(running.version) >= _RAMPS_AT_EACH_START:
             self.end()
             return
@@ -51,18 +54,20 @@ class ReturningServers:
         self.keys -= {key for key, each in found.items() if each.check_failure}
         serving = {key for key, each in found.items() if each.serves and each.checked} & self.keys
         awaited = self.keys - serving
-        self._back_at = dict.fromkeys(serving, now) | self._back_at
+        self._returned_at = dict.fromkeys(serving, now) | self._returned_at
         self._ramping = sum(found[key].is_ramping for key in serving)
         if not self._ramping:
             self.due_at = None
         elif any(_is_being_checked(found[key]) for key in awaited if key in found):
-            self.due_at = self._last_chance
+            self.due_at = self._deadline
         else:
-            self.due_at = min(self._last_chance, max(self._back_at.values()) + (MEMBER_WAIT_S if awaited else 0.0))
+            last_return = max(self._returned_at.values())
+            wait_s = MEMBER_WAIT_S if awaited else 0.0
+            self.due_at = min(self._deadline, last_return + wait_s)
 
     @property
-    def _last_chance(self) -> float:
-        return min(self._back_at.values(), default=inf) + MAX_WAIT_S
+    def _deadline(self) -> float:
+        return min(self._returned_at.values(), default=inf) + MAX_WAIT_S
 
     def reasons(self, now: float) -> tuple[Reason, ...]:
         """Return the reason for the reload, once that is due."""
@@ -84,7 +89,8 @@ def _ramping_at_return(text: str) -> Iterator[ServerKey]:
 
 def _has_served(line: ServerDefinition) -> bool:
     """True if the container has disabled the line, and it had a weight until then."""
-    options, added = line.words[3 : -len(DISABLED)], line.words[-len(DISABLED) :]
+    options = line.words[3 : -len(DISABLED)]  # after `server NAME ADDRESS`
+    added = line.words[-len(DISABLED) :]
     return tuple(added) == DISABLED and value_of("weight", options) not in ("", "0")
 
 

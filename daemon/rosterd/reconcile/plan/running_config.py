@@ -88,7 +88,8 @@ def _with_hosts(contents: ParsedConfig, actions: Iterable[Action]) -> ParsedConf
     hosts = dict(contents.hosts)
     for change in changes:
         hosts.pop(change.name, None)
-        hosts |= {} if change.command == "del" else {change.name: change.service}
+        if change.command != "del":
+            hosts[change.name] = change.service
     return replace(contents, hosts=hosts)
 
 
@@ -98,7 +99,8 @@ def _with_backends(contents: ParsedConfig, actions: Iterable[Action], desired: D
     for action in actions:
         if isinstance(action, AddBackend):
             names[action.service] = action.base
-            wait_servers |= {action.service: action.wait_server} if action.wait_server else {}
+            if action.wait_server:
+                wait_servers[action.service] = action.wait_server
         elif isinstance(action, RemoveBackend):
             names.pop(action.service, None)
             wait_servers.pop(action.service, None)
@@ -109,11 +111,15 @@ def _with_backends(contents: ParsedConfig, actions: Iterable[Action], desired: D
 
 
 def config_of(desired: Desired, pid: int) -> RunningConfig:
-    return RunningConfig(pid, desired.contents, desired.text, desired.contents.options if desired.contents else {})
+    """Return the configuration of a worker that has just loaded the desired one."""
+    options = desired.contents.options if desired.contents else {}
+    return RunningConfig(pid, desired.contents, desired.text, options)
 
 
 @dataclass(frozen=True, slots=True)
 class _AllBut:
+    """Contains every name except these: in a file on disk, each server that is not static is a member's."""
+
     names: Container[str]
 
     def __contains__(self, name: object) -> bool:
@@ -152,8 +158,9 @@ def template_servers_of(desired: Desired, running: Running, *revisions: ConfigRe
     """
     sections = section_names(desired.contents) if desired.contents else frozenset[str]()
     services = without_sections(running.backends, sections) | (running.backends.keys() & desired.lines.keys())
-    nothing: dict[str, dict[str, int | None]] = {service: {} for service in services}
-    found = nothing | template_servers_in(*revisions)
-    for (service, name), number in (desired.contents.template_servers if desired.contents else {}).items():
-        found.setdefault(service, {})[name] = number
+    empty: dict[str, dict[str, int | None]] = {service: {} for service in services}
+    found = empty | template_servers_in(*revisions)
+    rendered = desired.contents.template_servers if desired.contents else {}
+    for (service, name), server_id in rendered.items():
+        found.setdefault(service, {})[name] = server_id
     return found

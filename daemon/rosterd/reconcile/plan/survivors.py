@@ -27,6 +27,7 @@ class _Reloaded:
 class Survivors:
     def __init__(self) -> None:
         self._unjudged: _Reloaded | None = None
+        """The last reload, until the next plan shows whether its reasons are gone."""
         self._survived: _Reloaded | None = None
         self._wait_s = 0.0
         self._retry_at = 0.0
@@ -40,19 +41,20 @@ class Survivors:
         if reloaded is not None:
             self._judge(reloaded, reasons, desired, now)
         if not reasons:
-            self._survived, self._wait_s = None, 0.0
+            self._survived = None
+            self._wait_s = 0.0
         known = self._survived
         if known is None:
             return ()
-        if not _has_frame_of(desired, known.desired):
+        if not _differ_only_in_servers(desired, known.desired):
             self._retry_at = now
         return tuple(replace(reason, has_survived=True) for reason in reasons if reason in known.reasons)
 
     @property
     def have_refusals(self) -> bool:
         """True if a refused command has caused the last reload, or has survived one."""
-        reasons = (reason for each in (self._unjudged, self._survived) if each for reason in each.reasons)
-        return any(reason.kind is ReasonKind.COMMAND_REJECTED for reason in reasons)
+        reloads = (each for each in (self._unjudged, self._survived) if each)
+        return any(reason.kind is ReasonKind.COMMAND_REJECTED for each in reloads for reason in each.reasons)
 
     def are_held(self, now: float) -> bool:
         return now < self._retry_at
@@ -61,7 +63,7 @@ class Survivors:
         """Back off from the reasons that are there again, be they the reload's own or those that were held."""
         before = self._survived.reasons if self._survived else frozenset()
         again = (reloaded.reasons | before).intersection(reasons)
-        if not again or not _has_frame_of(desired, reloaded.desired):
+        if not again or not _differ_only_in_servers(desired, reloaded.desired):
             return
         # Only the texts are compared, since a plan has effective weights and a reload the configured ones.
         if desired.text != reloaded.desired.text:  # a member has changed meanwhile, which may be the new cause
@@ -71,7 +73,7 @@ class Survivors:
         self._retry_at = now + self._wait_s
 
 
-def _has_frame_of(one: Desired, other: Desired) -> bool:
-    """Return whether two states differ in no more than their servers."""
-    hosts, other_hosts = (each.contents and each.contents.hosts for each in (one, other))
+def _differ_only_in_servers(one: Desired, other: Desired) -> bool:
+    hosts = one.contents and one.contents.hosts
+    other_hosts = other.contents and other.contents.hosts
     return (one.structure, one.lines.keys(), hosts) == (other.structure, other.lines.keys(), other_hosts)

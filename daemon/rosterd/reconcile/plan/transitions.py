@@ -1,4 +1,4 @@
-"""Follows the servers that are being added or removed from pass to pass, for the timeouts of a plan. Pure."""
+"""Tracks the servers that are being added or removed from pass to pass, for the timeouts of a plan. Pure."""
 
 from __future__ import annotations
 
@@ -44,7 +44,9 @@ class Transitions:
         The drain time of an undesired server starts only when it gets no new requests.
         """
         self.dirty = self.dirty.after(desired, running)
-        departed, unchecked, without_result = {}, {}, {}
+        departed = {}
+        unchecked = {}
+        without_result = {}
         queued = set()
         emptied = set()
         for key, wanted, server in self.dirty.running:
@@ -63,7 +65,9 @@ class Transitions:
                     unchecked[key] = self.unchecked.get(key, now)
             if not server.checked:
                 without_result[key] = self._without_result.get(key, now)
-        self.departed, self.unchecked, self._without_result = departed, unchecked, without_result
+        self.departed = departed
+        self.unchecked = unchecked
+        self._without_result = without_result
         self._queued = queued
         self._emptied = emptied
 
@@ -77,14 +81,20 @@ class Transitions:
         return frozenset(key for key, since in self._without_result.items() if now >= since + SLOW_CHECK_S)
 
     def record_actions(self, done: Iterable[Action], now: float) -> None:
-        """HAProxy times a first check from the addition, which comes before the first plan with that server."""
+        """Record when servers were added.
+
+        HAProxy times a first check from the addition, which comes before the first plan with that server.
+        """
         additions = (action for action in done if isinstance(action, AddServer) and not action.has_passed)
         if added := {(action.service, action.name): now for action in additions if is_on("check", action.options)}:
             self.unchecked = {**self.unchecked, **added}
             self._last_added = list(added)
 
     def record_reload(self, running: Running) -> None:
-        """A new worker skips no check. One that is late waits behind thousands of others, and so would a probe."""
+        """Record the servers that await their first check in a new worker, so that they get no probe.
+
+        A new worker skips no check. One that is late waits behind thousands of others, and so would a probe.
+        """
         self._queued = {
             (service, name)
             for service, servers in running.backends.items()
@@ -93,5 +103,5 @@ class Transitions:
         }
 
     def forget(self) -> None:
-        """In reload mode no server is on its way in or out."""
+        """Drop all times: in reload mode no server is on its way in or out."""
         self.departed = self.unchecked = self._without_result = {}

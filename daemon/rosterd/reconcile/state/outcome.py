@@ -14,7 +14,7 @@ from rosterd.model.layered import changed_keys
 from rosterd.policy import Decision, PolicyInput, ServersByBackend, decide
 from rosterd.policy.incremental import Past, decide_changes
 
-_rest_of = attrgetter(
+_other_inputs = attrgetter(
     *(each.name for each in fields(PolicyInput) if each.compare and each.name not in {"served", "answering"})
 )
 """Returns the policy input without the served lines and the check results."""
@@ -22,13 +22,15 @@ _rest_of = attrgetter(
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
+    """A decision, what it was made from (`table`, `revision` and `view`), and the desired state that follows."""
+
     table: Table
     revision: ConfigRevision
     view: PolicyInput
     decision: Decision
     desired: Desired
     away: Mapping[ServerKey, Server] = field(default_factory=dict)
-    """The lines that `desired` has besides those of the decision."""
+    """The away servers: the lines that `desired` has besides those of the decision."""
 
     @property
     def text(self) -> str:
@@ -49,19 +51,22 @@ class Outcome:
         return entry.subject.address not in self.table.alive_at
 
     def temporary_variables(self) -> Variables:
-        """Return the variables of the detour: the same configuration with the runtime socket at another path.
+        """Return the variables of a temporary configuration, which has the runtime socket at another path.
 
         Reloading to it and back makes HAProxy recreate a socket whose file was deleted.
         """
-        usual, path = self.revision.variables(self.desired.backends), self.revision.settings.proxy.runtime_socket
-        moved = ProxyView(**{**vars(usual.proxy), "runtime_socket": path.with_name(f"{path.name}.aside")})
-        return replace(usual, structure=self.desired.structure, proxy=moved)
+        usual = self.revision.variables(self.desired.backends)
+        path = self.revision.settings.proxy.runtime_socket
+        other_path = path.with_name(f"{path.name}.aside")
+        proxy = ProxyView(**{**vars(usual.proxy), "runtime_socket": other_path})
+        return replace(usual, structure=self.desired.structure, proxy=proxy)
 
     def decision_after(self, table: Table, revision: ConfigRevision, view: PolicyInput, now: float) -> Decision | None:
         """Decide incrementally; None if a full decision is needed."""
-        limits, past = revision.settings.policy, Past(self.table, self.view, self.decision, self.revision.ports)
+        limits = revision.settings.policy
         if limits != self.revision.settings.policy:
             return None
+        past = Past(self.table, self.view, self.decision, self.revision.ports)
         return decide_changes(past, table, revision.ports, view, limits, now)
 
     def is_up_to_date(self, table: Table, revision: ConfigRevision, view: PolicyInput, now: float) -> bool:
@@ -73,7 +78,7 @@ class Outcome:
             return False
         if not self.revision.renders_like(revision) or not self._has_same_relevant_checks(view):
             return False
-        return (self.table, _rest_of(self.view)) == (table, _rest_of(view))
+        return (self.table, _other_inputs(self.view)) == (table, _other_inputs(view))
 
     def _has_same_relevant_checks(self, view: PolicyInput) -> bool:
         """True if no health-check result that can affect the decision has changed."""
@@ -94,7 +99,7 @@ class Outcome:
 
 @dataclass(frozen=True, slots=True)
 class Goal:
-    """What a pass works toward: `outcome`, by the revision in force.
+    """What a pass works toward: `outcome`, by the applied revision.
 
     While that is an edit on trial, `fallback` is the outcome by the last good revision, unless its template fails with
     these members.
