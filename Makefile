@@ -50,7 +50,7 @@ unit: ## Run the tests that start no other program of the product
 unit: options = --forks=3
 
 process_folders := tree contract integration scenarios examples faults fuzz compat apps monitoring pairs twins histories page packaging
-process_levels := faults apps monitoring browser
+process_levels := faults apps examples monitoring browser
 processes: ## Run all tests that start programs, but no containers, in one session; some need root
 processes: level = $(process_levels)
 processes: paths = $(addprefix tests/,$(process_folders))
@@ -60,6 +60,7 @@ scenarios: ## Run the slow tests of the whole daemon: edits, routes, drains, cra
 scenarios: options = -n 6 --dist loadfile $(S)
 
 examples: ## Run the examples, the demo, and the manual's commands for a local cluster, as a reader does
+examples: level = examples
 examples: options = -n 4 --dist loadfile $(X)
 
 packaging: ## Test set-up, packages and upgrades, which make virtual environments
