@@ -34,6 +34,7 @@ from pathlib import Path
 
 body = Path("/srv/index.html").read_bytes()
 head = b"HTTP/1.1 200 OK\\r\\nX-Demo: %s\\r\\nContent-Length: %d\\r\\n\\r\\n" % (body, len(body))
+missing = b"HTTP/1.1 404 Not Found\\r\\nContent-Length: 0\\r\\n\\r\\n"
 
 class Web(asyncio.Protocol):
     def connection_made(self, transport):
@@ -42,14 +43,15 @@ class Web(asyncio.Protocol):
     def data_received(self, data):
         *requests, self.received = (self.received + data).split(b"\\r\\n\\r\\n")
         for request in requests:
-            self.transport.write(head if request.startswith(b"HEAD") else head + body)
+            page = head if request.startswith(b"HEAD") else head + body
+            self.transport.write(missing if request.startswith(b"GET /missing") else page)
 
 async def main():
     await (await asyncio.get_running_loop().create_server(Web, port={WEB_PORT}, backlog=1024)).serve_forever()
 
 asyncio.run(main())
 """
-"""Answers each request with the page, also on kept connections, with little processor time."""
+"""Answers each request but that for /missing with the page, also on kept connections, with little processor time."""
 
 WEB_UNIT = """
 [Service]
@@ -76,6 +78,13 @@ def newer(package: Path, version: str, directory: Path) -> Path:
             file.write_text(file.read_text(encoding="utf-8").replace(old, version), encoding="utf-8")
     run(["dpkg-deb", "--root-owner-group", "-Znone", "--build", str(folder), str(directory)], REPACK_S)
     return next(directory.glob(f"{folder.name}_{version}_*.deb"))
+
+
+def rebuilt(package: Path, marker: str, directory: Path) -> None:
+    """Replace a package by one of the same version that also has an empty file, with this name, in its top folder."""
+    run(["dpkg-deb", "--raw-extract", str(package), str(directory)], REPACK_S)
+    (directory / marker).touch()
+    run(["dpkg-deb", "--root-owner-group", "-Znone", "--build", str(directory), str(package)], REPACK_S)
 
 
 class Visited(Protocol):

@@ -25,7 +25,7 @@ install -D --owner=admin /dev/stdin ~admin/.ssh/authorized_keys
 # The machines reach no mirror. The packages that they need are in apt's cache.
 touch /var/lib/apt/lists
 """
-SSH_CONFIG = "User admin\nStrictHostKeyChecking accept-new\n"
+SSH_CONFIG = "User admin\nStrictHostKeyChecking accept-new\nServerAliveInterval 10\n"
 
 
 @dataclass(frozen=True)
@@ -69,12 +69,12 @@ class Fleet:
 
     def register(self, name: str, machine: Machine) -> None:
         """Let the control machine find a machine by this name."""
-        self.control.succeed(f"echo {machine.address} {name} >>/etc/hosts")
+        self.control.succeed(f"sed -i '/ {name}$/d' /etc/hosts && echo {machine.address} {name} >>/etc/hosts")
         self.machines[name] = machine
 
-    def run(self, arguments: str) -> Run:
-        """Run `ansible-playbook`, and boot the machines that it reboots."""
-        command = self.control.inside(f"cd /{HOME} && timeout {PLAY_S:g} ansible-playbook {arguments}", "--net")
+    def run(self, arguments: str, folder: str = HOME) -> Run:
+        """Run `ansible-playbook` in a folder of the control machine, and boot the machines that it reboots."""
+        command = self.control.inside(f"cd /{folder} && timeout {PLAY_S:g} ansible-playbook {arguments}", "--net")
         with tempfile.TemporaryFile("w+") as output:
             with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output) as process:
                 while process.poll() is None:
@@ -83,10 +83,17 @@ class Fleet:
             output.seek(0)
             return Run(process.returncode, output.read())
 
-    def succeed(self, arguments: str) -> Run:
+    def succeed(self, arguments: str, folder: str = HOME) -> Run:
         """Run `ansible-playbook`, which must succeed."""
-        run = self.run(arguments)
+        run = self.run(arguments, folder)
         assert run.code == 0, run.output[-8000:]
+        return run
+
+    def fail(self, arguments: str, *expected: str) -> Run:
+        """Run `ansible-playbook`, which must fail, and print these texts."""
+        run = self.run(arguments)
+        assert run.code != 0, run.output[-8000:]
+        assert all(text in run.output for text in expected), run.output[-8000:]
         return run
 
     def complete_reboots(self) -> None:

@@ -305,6 +305,11 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
     ),
     "tests/machines/test_ansible.py and test_first_boot.py do the same on booted machines": (
         "ansible-playbook site.yml",
+        "ansible-playbook site.yml -e rosterd_skip_balancers=lb1",
+        "ansible-galaxy collection build examples/ansible",
+        "ansible-galaxy collection install rosterd-fleet-*.tar.gz",
+        "ansible-galaxy collection install git+file:///srv/rosterd#/examples/ansible/",
+        "ansible-playbook -i inventory.ini rosterd.fleet.site",
         "ansible-playbook rejoin.yml",
         "ansible-playbook reboot.yml",
         "rosterd-node token --hours 30d",

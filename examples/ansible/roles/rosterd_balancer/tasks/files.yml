@@ -1,56 +1,60 @@
 ---
-- name: Make a folder for the new files
+- name: Make a folder for the new files, which only root can read
   ansible.builtin.tempfile:
     state: directory
   register: rosterd_balancer_stage
   check_mode: false
   changed_when: false
 
-- name: Validate the files together, and install them
+- name: Give the files to rosterd apply
   block:
-    - name: Open the folder to the daemon's user
-      ansible.builtin.file:
-        path: "{{ rosterd_balancer_stage.path }}"
-        group: rosterd
-        mode: "0750"
-      check_mode: false
-      changed_when: false
-
+    # Unlike `template`, `copy` leaves rosterd's Jinja as it is. It decrypts the files of ansible-vault.
     - name: Copy the new files
       ansible.builtin.copy:
-        src: "{{ rosterd_balancer_files }}/"
-        dest: "{{ rosterd_balancer_stage.path }}/"
-        mode: "0644"
-        directory_mode: "0755"
+        src: "{{ item.value }}/"
+        dest: "{{ rosterd_balancer_stage.path }}/{{ item.key }}/"
+        mode: "0600"
+        directory_mode: "0700"
+      loop: >-
+        {{ {'public': rosterd_balancer_files, 'private': rosterd_balancer_private_files}
+        | dict2items | selectattr('value') | list }}
+      loop_control:
+        label: "{{ item.key }}"
       check_mode: false
       diff: false
       changed_when: false
 
-    # As the daemon's user, since root can read certificates that the daemon cannot.
-    - name: Validate them
+    - name: Run rosterd apply
       ansible.builtin.command:
-        cmd: >-
-          runuser --user rosterd -- rosterd check --json --settings rosterd.toml
-          {{ '--template haproxy.cfg.j2' if (rosterd_balancer_files ~ '/haproxy.cfg.j2') is file else '' }}
-        chdir: "{{ rosterd_balancer_stage.path }}"
-      register: rosterd_balancer_check
+        argv: "{{ rosterd_balancer_apply | flatten }}"
+      register: rosterd_balancer_edit
       check_mode: false
-      changed_when: false
-      # With that finding, every balancer would give up the shared address.
-      failed_when: >-
-        rosterd_balancer_check.rc != 0
-        or 'closed-check-port' in (rosterd_balancer_check.stdout | from_json).findings | map(attribute='id')
-
-    # In one step, so that the daemon does not read a new template with the old settings.
-    - name: Install them
-      ansible.builtin.shell:
-        cmd: cp --recursive --preserve=mode -- * /etc/rosterd/
-        chdir: "{{ rosterd_balancer_stage.path }}"
-      changed_when: true
+      changed_when: not rosterd_balancer_only_validates and rosterd_balancer_outcome.changed | default(false)
+      failed_when: false
   always:
     - name: Remove the folder
       ansible.builtin.file:
         path: "{{ rosterd_balancer_stage.path }}"
         state: absent
       check_mode: false
+      diff: false
       changed_when: false
+
+- name: Show the edit
+  ansible.builtin.debug:
+    var: rosterd_balancer_outcome.diff
+  when: rosterd_balancer_outcome.diff | default([]) | length > 0
+
+# Exit code 2 is that of a missing command: --check has not installed the packages that have it.
+- name: Require that the edit has passed
+  ansible.builtin.assert:
+    that: rosterd_balancer_edit.rc == 0 or (ansible_check_mode and rosterd_balancer_edit.rc == 2)
+    fail_msg: >-
+      {{ (rosterd_balancer_edit.stderr or rosterd_balancer_edit.msg).splitlines()
+      + (['The variable rosterd_balancer_allow_down gives that option.'] if '--allow-down' in rosterd_balancer_edit.stderr else []) }}
+    quiet: true
+
+- name: Show the warnings of rosterd check
+  ansible.builtin.debug:
+    var: rosterd_balancer_edit.stderr_lines
+  when: not rosterd_balancer_only_validates and rosterd_balancer_edit.stderr != ''

@@ -10,27 +10,13 @@
   vars:
     rosterd_node_packages: [rosterd-node]
 
-# no_log hides a task's error too. So the tasks with the token never fail, and the next task reports for them.
-- name: Get a token # noqa: run-once[task]
-  ansible.builtin.command: rosterd-node token --json --hours 1
-  delegate_to: "{{ rosterd_node_balancer }}"
-  run_once: true
-  register: rosterd_node_token
-  no_log: true
-  check_mode: false
-  changed_when: false
-  failed_when: false
-
-- name: Require the token
-  ansible.builtin.assert:
-    that: rosterd_node_token.rc == 0
-    fail_msg: "{{ rosterd_node_balancer }}: {{ rosterd_node_token.stderr or rosterd_node_token.msg }}"
-    quiet: true
+- name: Get a token
+  ansible.builtin.import_tasks: token.yml
 
 - name: Ask what a join would change
   ansible.builtin.command:
     argv: "{{ rosterd_node_join | flatten + ['--dry-run'] }}"
-    stdin: "{{ (rosterd_node_token.stdout | from_json).token }}"
+    stdin: "{{ rosterd_node_token }}"
   register: rosterd_node_dry_run
   no_log: true
   check_mode: false
@@ -48,7 +34,7 @@
 - name: Join
   ansible.builtin.command:
     argv: "{{ rosterd_node_join | flatten }}"
-    stdin: "{{ (rosterd_node_token.stdout | from_json).token }}"
+    stdin: "{{ rosterd_node_token }}"
   when: rosterd_node_plan.changed and not ansible_check_mode
   # A member that gets its exact name is out of service for some seconds.
   throttle: "{{ 1 if 'name' in rosterd_node_plan.changes else 0 }}"
