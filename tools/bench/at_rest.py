@@ -62,11 +62,15 @@ def commands(place: Place, names: Iterable[str]) -> Figures:
 
 def restart(place: Place) -> Figures:
     """Restart the daemon several times beside the running HAProxy."""
-    daemon, took = place.cluster.daemon, []
-    for _ in range(place.bench.of(3, 1)):
-        daemon.end()
-        begin = time.monotonic()
-        daemon.spawn()
-        until(daemon.is_ready, "rosterd to be ready", LONG_S)
-        took.append(time.monotonic() - begin)
+    took = [restart_once(place) for _ in range(place.bench.of(3, 1))]
     return {"restart_s": rounded(median(took))}
+
+
+def restart_once(place: Place) -> float:
+    """Stop the daemon, and return the time from its next start until it is ready."""
+    daemon = place.cluster.daemon
+    daemon.end()
+    begin = time.monotonic()
+    daemon.spawn()
+    until(daemon.is_ready, "rosterd to be ready", LONG_S)
+    return time.monotonic() - begin

@@ -1,16 +1,19 @@
 """turns: a join among 10,000 members and an edit among 1,000 services, beside earlier releases.
 
+After the joins, it reads the daemon's memory, and times its restart beside the running HAProxy.
 Each version has a balancer of its own. They take turns for every change, since the machine's speed varies.
 """
 
 from __future__ import annotations
 
 import time
+from collections.abc import Mapping
 from contextlib import ExitStack
 from functools import partial
 
-from tools.bench.at_rest import SETTLE_S
-from tools.bench.figures import Figures, spread
+from tools.bench.accounting import rss_mb
+from tools.bench.at_rest import SETTLE_S, restart_once
+from tools.bench.figures import Figures, rounded, spread
 from tools.bench.place import Place, timed
 from tools.bench.scenarios.scale import started
 from tools.bench.scenarios.scenario import Bench, Results, Scenario
@@ -52,10 +55,25 @@ def _joins(bench: Bench) -> dict[str, Figures]:
             for name, place in places.items():
                 took[name].append(_join(place, nodes[name][number]))
                 time.sleep(_PAUSE_S)
+        memory = {name: rounded(rss_mb(place.cluster.daemon.pid)) for name, place in places.items()}
+        restarts = _restarts(places, bench.of(7, 1))
         return {
-            name: {**spread(took[name], 0.5, 0.9, prefix="join_"), "version": place.cluster.daemon.version()}
+            name: {
+                **spread(took[name], 0.5, 0.9, prefix="join_"),
+                **spread(restarts[name], 0.5, prefix="restart_"),
+                "rss_mb": memory[name],
+                "version": place.cluster.daemon.version(),
+            }
             for name, place in places.items()
         }
+
+
+def _restarts(places: Mapping[str, Place], times: int) -> dict[str, list[float]]:
+    took: dict[str, list[float]] = {name: [] for name in places}
+    for _ in range(times):
+        for name, place in places.items():
+            took[name].append(restart_once(place))
+    return took
 
 
 def _join(place: Place, node: str) -> float:
