@@ -88,8 +88,8 @@ class PlanningContext:
     drain_s: float = 0.0
     departed: Mapping[ServerKey, float] = field(default_factory=dict)
     """Since when each undesired or away server gets no new requests."""
-    may_serve_queue: Container[ServerKey] = ()
-    """Those of them that may go on serving a queue; see `Outcome.may_serve_queue`."""
+    may_serve_queue: Mapping[ServerKey, float] = field(default_factory=dict)
+    """Those of them that may go on serving a queue, with the time of their leave; see `Outcome.may_serve_queue`."""
     unchecked: Mapping[ServerKey, float] = field(default_factory=dict)
     """Since when the first check of a server has been due without beginning."""
     overtaken: Container[ServerKey] = ()
@@ -438,10 +438,13 @@ class RuntimeStep:
     def _is_needed_for_queue(self, backend: Backend, server: RunningServer) -> bool:
         """Return whether a leaving server is the only one that could take the requests which wait in the backend."""
         service = backend.service
-        if (service, server.name) not in self._context.may_serve_queue or not server.serves:
+        left_at = self._context.may_serve_queue.get((service, server.name))
+        if left_at is None or not server.serves:
+            return False
+        if self._context.now >= left_at + self._context.drain_s:  # under steady load, a queue never ends
             return False
         may_have_queue = self._running.queued.get(service) != 0  # it is read only from now on
-        return may_have_queue and not self._is_past_deadline(service, server.name) and not self._has_successor(backend)
+        return may_have_queue and not self._has_successor(backend)
 
     def _has_successor(self, backend: Backend) -> bool:
         """Return whether a server that stays in the backend gets requests."""

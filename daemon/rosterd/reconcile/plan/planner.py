@@ -550,7 +550,7 @@ class Planner:
         context = PlanningContext(
             now,
             departed=transitions.departed,
-            may_serve_queue=frozenset(filter(outcome.may_serve_queue, transitions.departed)),
+            may_serve_queue={key: since for key, since in transitions.unwanted.items() if outcome.may_serve_queue(key)},
             unchecked=transitions.unchecked,
             overtaken=transitions.overtaken,
             lost=worker.lost_checks,

@@ -26,6 +26,8 @@ class Transitions:
     def __init__(self) -> None:
         self.departed: Mapping[ServerKey, float] = {}
         """The time since which a server that is not desired, or is away, gets no new requests."""
+        self.unwanted: Mapping[ServerKey, float] = {}
+        """The time since which each of them is on its way out, even if it still gets requests."""
         self.unchecked: Mapping[ServerKey, float] = {}
         """The time since which the first check of a server has been due without beginning, so it may be skipped."""
         self._without_result: Mapping[ServerKey, float] = {}
@@ -55,9 +57,7 @@ class Transitions:
                 emptied.add(key)
             elif wanted is None or key in away:
                 serves = server.weight > 0 and server.state is AdminState.READY
-                # Under steady load a queue never ends, so the time for which the last leaver serves it counts too.
-                has_queue = bool(running.queued.get(key[0]))
-                departed[key] = now if serves and not has_queue else self.departed.get(key, now)
+                departed[key] = now if serves else self.departed.get(key, now)
             if awaits_check(server):
                 if key in self._queued and not server.check_off:
                     queued.add(key)
@@ -66,6 +66,7 @@ class Transitions:
             if not server.checked:
                 without_result[key] = self._without_result.get(key, now)
         self.departed = departed
+        self.unwanted = {key: self.unwanted.get(key, now) for key in departed}
         self.unchecked = unchecked
         self._without_result = without_result
         self._queued = queued
@@ -104,4 +105,5 @@ class Transitions:
 
     def forget(self) -> None:
         """Drop all times: in reload mode no server is on its way in or out."""
+        self.unwanted = {}
         self.departed = self.unchecked = self._without_result = {}
