@@ -11,7 +11,7 @@ from rosterd.proxy.config_text.lines import ConfigLine
 from rosterd.proxy.config_text.proxies import Proxy
 
 _LOCAL_PEER = (
-    "`localpeer local` in `global`, and a section `peers reload` with the line "
+    "`localpeer local` in `global`, and below that a section `peers reload` with the line "
     "`peer local {{ proxy.wait_socket }}.peers`"
 )
 
@@ -91,7 +91,7 @@ def _lines_for_one_writer(proxy: Proxy, peers: str) -> str:
         of_backend.insert(0, track)
     else:
         places.append(f"in its frontend {_quoted([track, 'tcp-request inspect-delay 500ms', f'{accept} || WAIT_END'])}")
-    places.append(f"and in place of its `stick` lines {_quoted(of_backend)}")
+    places.append(f"and in place of its `stick-table` and `stick` lines {_quoted(of_backend)}")
     return f"`peers` alone does not prevent that; as in examples/database, write {'; '.join(places)}"
 
 
