@@ -187,7 +187,7 @@ class Run:
         if not has_enough or any(each.began_at <= since for each in traffic.running):
             yield unlawful[-1][1] if unlawful else "law 1: requests hang"
             return
-        for name in world.serving(section) - {each.reached for each in lawful if not each.home}:
+        for name in world.serving(section) - {each.reached for each in lawful if each.reached != each.home}:
             yield f"law 4: {name} does not serve"
 
     async def _faults_of_balancer(self, change):
