@@ -15,6 +15,18 @@ ROWS = 20
 _IS_READY = "pg_isready -h 127.0.0.1"
 
 
+def postgres(volume: str = "db", target: str = DATA) -> dict[str, object]:
+    return {
+        "image": "postgres:17",
+        "environment": {"POSTGRES_PASSWORD": "secret", "PGDATA": target},
+        "volumes": [f"{volume}:{target}"],
+        "tmpfs": [] if target == DATA else [DATA],  # in place of the image's volume
+        "healthcheck": {"test": _IS_READY, "interval": "1s", "retries": 120},
+        "restart": "always",
+        "x-rosterd": {"kind": "data"},
+    }
+
+
 class Ledger(Checkout):
     """It runs on `host`, which the laptop reaches as web1."""
 
@@ -24,23 +36,15 @@ class Ledger(Checkout):
 
     def define(self, database: str, migration: str = "true", target: str = DATA, **others: object) -> None:
         """Write the Compose file, in which the database has this name."""
-        postgres = {
-            "image": "postgres:17",
-            "environment": {"POSTGRES_PASSWORD": "secret", "PGDATA": target},
-            "volumes": [f"db:{target}"],
-            "tmpfs": [] if target == DATA else [DATA],  # in place of the image's volume
-            "healthcheck": {"test": "pg_isready -h 127.0.0.1", "interval": "1s", "retries": 120},
-            "restart": "always",
-            "x-rosterd": {"kind": "data"},
-        }
         migrate = {
             "image": "postgres:17",
             "entrypoint": [migration],
             "depends_on": {database: {"condition": "service_healthy"}},
             "x-rosterd": {"kind": "migration"},
         }
-        services = {database: postgres, "migrate": migrate, **others}
-        document = {"x-rosterd": {"hosts": ["ssh://web1"]}, "services": services, "volumes": {"db": {}}}
+        services = {database: postgres(target=target), "migrate": migrate, **others}
+        volumes = {"db": {}, "old": {}, "uploads": {}}
+        document = {"x-rosterd": {"hosts": ["ssh://web1"]}, "services": services, "volumes": volumes}
         self.write("compose.yaml", json.dumps({"name": self._name, **document}))
 
     def undo_rename(self) -> None:

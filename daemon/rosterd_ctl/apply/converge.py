@@ -142,6 +142,8 @@ class Convergence:
             obsolete += [(state, container) for container in desired.obsolete_on(state)]
         if desired.is_exclusive:
             self._remove(obsolete)
+        for other in (other for other in self._desired if other.name in desired.excludes):
+            self._remove([(state, container) for state in states for container in other.obsolete_on(state)])
         policies = {replica.id: replica.restart_policy for replica in desired.before}
         for host, container in stopped:
             if desired.kind is Kind.DATA:

@@ -49,6 +49,10 @@ class DesiredService:
     """The release has passed without it."""
     is_routed_data: bool = False
     """It is data, and yet the balancers have to serve it."""
+    excludes: Sequence[str] = ()
+    """Its predecessors or successors on the same data. Their obsolete containers have to go before it starts."""
+    displaced_by: str = ""
+    """The data service that has started in its place, in a release that has failed. It then stays stopped."""
 
     def accepts(self, release: int | None) -> bool:
         """Return whether the containers of a release are the right ones. None stands for plain Compose."""
@@ -120,8 +124,36 @@ def desired_state(history: History, attempt: Attempt, hosts: Sequence[HostState]
     if is_whole:
         desired_services = [desired for desired in desired_services if desired.name not in release.removed]
         for name in release.removed:
-            desired_services.append(DesiredService(name, Kind.WORKER, release.number, Version.NONE, replicas={}))
+            desired_services.append(_dropped(name, release))
+    desired_services = _with_successions(desired_services, release, attempt, hosts)
     return sorted(desired_services, key=lambda desired: _start_order(project, desired))
+
+
+def _dropped(name: str, release: Release) -> DesiredService:
+    return DesiredService(name, Kind.WORKER, release.number, Version.NONE, replicas={})
+
+
+def _with_successions(
+    services: Sequence[DesiredService], release: Release, attempt: Attempt, hosts: Sequence[HostState]
+) -> list[DesiredService]:
+    """Return the services so that none which the release has stopped early runs beside its successor."""
+    by_name = {desired.name: desired for desired in services}
+    for name, successors in attempt.successors.items():
+        staying = [successor for successor in successors if _stays(by_name[successor], hosts)]
+        if staying and release.outcome is Outcome.FINISHING:
+            by_name[name] = _dropped(name, release)
+        elif staying and name in by_name:
+            by_name[name] = replace(by_name[name], replicas={}, displaced_by=staying[0])
+        elif name in by_name:
+            by_name[name] = replace(by_name[name], excludes=successors)
+        for successor in staying:
+            by_name[successor] = replace(by_name[successor], excludes=(*by_name[successor].excludes, name))
+    return list(by_name.values())
+
+
+def _stays(successor: DesiredService, hosts: Sequence[HostState]) -> bool:
+    """Return whether a new service is to run. Data may have started in the container of an earlier release."""
+    return successor.version is Version.NEW or (successor.kind is Kind.DATA and _runs(successor, hosts))
 
 
 def _with_whole_units(project: Project, services: Sequence[DesiredService]) -> list[DesiredService]:

@@ -29,16 +29,18 @@ def fence_rivals(host: Host, project: str, history: History, starting: Container
     containers = host.listed_containers(project)
     # Nothing says what a container of plain Compose is, and one that is stopped loses nothing here.
     stopped = {container.service for container in containers} - {each.service for each in containers if each.is_running}
-    rivals = Rivals(containers, history, presumed_data=stopped).of(starting.service, starting.mounts.values())
+    on_host = Rivals(host.name, containers, history, presumed_data=stopped)
+    rivals = on_host.of(starting.service, starting.mounts.values())
     for rival in rivals:
         if rival.container.is_running:
             print_message(f"{starting.service}: stopping {rival.container.name}, which writes {rival.source} too")
         with contextlib.suppress(NotFound):
-            _fence(host, rival.container)
+            fence(host, rival.container)
     return [rival.container.service for rival in rivals if rival.container.is_running]
 
 
-def _fence(host: Host, container: Container) -> None:
+def fence(host: Host, container: Container) -> None:
+    """Stop a container, so that Docker does not start it by itself."""
     api = host.engine.api
     policy = api.inspect_container(container.id)["HostConfig"]["RestartPolicy"]["Name"]
     if policy in _FENCED_POLICIES:

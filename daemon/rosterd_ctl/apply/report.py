@@ -106,6 +106,9 @@ def _present_state(result: Result) -> Iterator[str]:
     for fault in result.earlier_faults:
         yield f"as before, {fault.state}"
     yield from _versions(result, result.observed)
+    for desired in result.desired:
+        if desired.displaced_by:
+            yield f"{desired.name} stays stopped, since {desired.displaced_by} has started on its data"
     yield from _unused_copies(result)
     for migration in result.migrations:
         yield f"the migration {migration.state}"

@@ -14,6 +14,7 @@ from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.apply.converge import Convergence
 from rosterd_ctl.apply.operations.base import Operation, SiteFailed, Trial
 from rosterd_ctl.apply.operations.data import Data
+from rosterd_ctl.apply.operations.departures import DepartingServices
 from rosterd_ctl.apply.operations.migration import Migration
 from rosterd_ctl.apply.operations.site import Site
 from rosterd_ctl.apply.operations.worker import Worker
@@ -43,7 +44,8 @@ class Rollout:
         self._context = context
         self._records = records
         self._artifacts = artifacts
-        self._trial = Trial(context, records, documents, self._check_sites)
+        self._departing = DepartingServices(context.project, records.locks)
+        self._trial = Trial(context, records, documents, self._check_sites, self._departing)
         self._operations: list[Operation] = []
         """Those that have begun, and were not given up."""
         self._given_up: dict[str, str] = {}
@@ -179,6 +181,8 @@ class Rollout:
         self._given_up[operation.name] = cause
         operation.revert()
         self._operations.remove(operation)
+        for worker in self._departing.without(operation.name):
+            self._departing.revert(worker)
 
     # --- commit ----------------------------------------------------------------------------------------------------
 
@@ -196,6 +200,9 @@ class Rollout:
 
     def _commit(self, passed: Release) -> None:
         self._record(passed)
+        for worker in self._departing.workers:  # first, since a lock that reverts it would remove a committed site
+            with ignore_failure("the next survey finds what is left"):
+                self._departing.commit(worker)
         for operation in self._operations:
             with ignore_failure("the next survey finds what is left"):
                 operation.commit()
@@ -227,8 +234,11 @@ class Rollout:
         self._watches.join(only_of_new_sites=True)
         self._end_switches(Decision.CANCELLED)
         for operation in reversed(self._operations):
-            with _printing_failure(operation):
+            with _printing_failure(operation.name):
                 operation.revert()
+        for worker in self._departing.workers:
+            with _printing_failure(worker):
+                self._departing.revert(worker)
         self._watches.join()
 
     def _revert_watched_workers(self) -> None:
@@ -239,11 +249,11 @@ class Rollout:
             if not self._is_interrupted:
                 with ignore_failure("the undo needs no log"):
                     worker.print_log()
-            with _printing_failure(worker):
+            with _printing_failure(worker.name):
                 worker.revert()
                 reverted.append(worker)
         for worker in reverted:
-            with _printing_failure(worker):
+            with _printing_failure(worker.name):
                 worker.await_old_version()
 
     def _end_switches(self, decision: Decision) -> None:
@@ -291,7 +301,9 @@ class Rollout:
         for operation in self._operations:
             if operation is not site and not operation.is_permanent:
                 reverted += [part.name for part in operation.parts if part.has_old]
-        return any(site.step.uses(name) for name in reverted)
+        old = self._records.history.services.get(site.name)
+        stopped = (departure.service for operation in self._operations for departure in operation.departures)
+        return any(site.step.uses(name) for name in reverted) or (old is not None and any(map(old.uses, stopped)))
 
     # --- the end ---------------------------------------------------------------------------------------------------
 
@@ -310,9 +322,9 @@ class Rollout:
 
 
 @contextlib.contextmanager
-def _printing_failure(operation: Operation) -> Iterator[None]:
+def _printing_failure(service: str) -> Iterator[None]:
     """Go on after a failure in an undo, since the convergence mends what is left."""
     try:
         yield
     except ALL_FAILURES as error:
-        print_message(f"{operation.name}: {describe_error(error)}")
+        print_message(f"{service}: {describe_error(error)}")

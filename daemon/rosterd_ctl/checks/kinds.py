@@ -47,6 +47,7 @@ _APPS: Final = "projects.md#apps-and-proxies"
 _JOBS: Final = "projects.md#init-jobs"
 _COMPOSE: Final = "projects.md#differences-from-plain-compose"
 _OLDER: Final = "deploys.md#an-older-image-or-checkout"
+_RENAMES: Final = "../guide/data.md#rename-a-worker-or-a-backup"
 _BUILDS: Final = "deploys.md#builds"
 
 
@@ -66,6 +67,7 @@ class Check(Enum):
     NEWER_DATA = "newer-data", None, REFUSE, None
     DROPPED_MOUNT = "dropped-mount", ASK, ASK, ASK, _MOUNTS
     FOREIGN_DATA = "foreign-data", ASK, ASK, ASK
+    SHARED_DATA = "shared-data", ASK_IF_ATTENDED, ASK_IF_ATTENDED, ASK_IF_ATTENDED
     SQLITE_WAL = "sqlite-wal", ASK_AT_TERMINAL, ASK_AT_TERMINAL, ASK_AT_TERMINAL
     HIDDEN_FILES = "hidden-files", WARN, None, None, _MOUNTS
     UNWRITABLE_PATH = "unwritable-path", WARN, WARN, WARN, _MOUNTS
@@ -150,6 +152,7 @@ class Check(Enum):
     RENAMED_SERVICE = "renamed-service", REFUSE, REFUSE, REFUSE
     TAKEN_NAME = "taken-name", REFUSE, REFUSE, REFUSE
     ATTACHED_CONTAINER = "attached-container", REFUSE, REFUSE, REFUSE
+    LEFT_OUT_SERVICE = "left-out-service", None, WARN, None, _RENAMES
     REMOVED_SERVICE = "removed-service", ASK, ASK, None
     REMOVED_HOST = "removed-host", ASK, ASK, ASK
     LOST_HOST = "lost-host", ASK, ASK, ASK, "hosts.md#retired-containers"

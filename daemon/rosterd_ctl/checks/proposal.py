@@ -65,9 +65,7 @@ class Proposal:
 
     def started_mounts(self, step: Step, host: HostState) -> list[Mount]:
         """Return the mounts of the containers that a step starts on a host."""
-        if step.action.keeps_container:
-            return [mount for container in host.of(step.service.name) for mount in container.mounts.values()]
-        return self.definitions.mounts(step.service, host)
+        return self.definitions.started_mounts(step.service, host, keeps_container=step.action.keeps_container)
 
     def has_left(self, service: str) -> bool:
         """Return whether the requested project lacks a service, also under another profile."""

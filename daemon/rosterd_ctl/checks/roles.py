@@ -179,7 +179,9 @@ def _kept_images(proposal: Proposal) -> Iterator[Finding]:
     restored = proposal.project
     doubtful = {service.name for service in guesses.doubtful_data(restored)}
     for name, earlier in proposal.request.project.services.items():
-        service = restored.services[name]
+        service = restored.services.get(name)
+        if service is None:  # it is left out
+            continue
         has_left_data = service.kind in (Kind.SITE, Kind.WORKER)
         may_be_app = name in doubtful and guesses.may_be_app(restored, service)
         if service.image.fingerprint != earlier.image.fingerprint and (has_left_data or may_be_app):

@@ -29,6 +29,7 @@ from rosterd_ctl.commands.session import Session
 from rosterd_ctl.commands.stored_files import naming_losses
 from rosterd_ctl.console import print_message, print_table
 from rosterd_ctl.errors import CtlError
+from rosterd_ctl.planning.departures import exclusive_successors
 from rosterd_ctl.planning.failed_moves import origins_after
 from rosterd_ctl.planning.image_changes import format_changes
 from rosterd_ctl.planning.late_copies import with_unfilled_volumes
@@ -217,6 +218,7 @@ class Releaser(Change):
             replicas={step.service.name: dict(step.replicas) for step in self._plan.all_steps},
             excused=tuple(fault.service for fault in self._faults_in(before) if self._is_excused(fault)),
             origins=origins_after(self._session.seen.history, ledger, self._plan.definitions.placement.layout),
+            successors=exclusive_successors(self._plan.departures),
         )
         # Only the balancers know the containers that 0.5.0 has started on a host that is down now.
         servers = [server for server in before.serving.servers if server.host in ledger.urls]

@@ -29,6 +29,21 @@ class Definitions:
         """Return a service's mounts on one host, as volumes and absolute paths."""
         return mounts_on(self.project.name, service, host, self.placement.layout)
 
+    def started_mounts(self, service: Service, host: HostState, *, keeps_container: bool) -> list[Mount]:
+        """Return the mounts with which a service starts on a host."""
+        if keeps_container:
+            return [mount for container in host.of(service.name) for mount in container.mounts.values()]
+        return self.mounts(service, host)
+
+    def writers_on(self, host: HostState) -> dict[str, set[str]]:
+        """Return the services that get each volume or path of a host writable."""
+        writers: dict[str, set[str]] = {}
+        for service in self.project.services_named(self._services_by_host.get(host.name, ())):
+            for mount in self.mounts(service, host):
+                if mount.holds_data:
+                    writers.setdefault(mount.source, set()).add(service.name)
+        return writers
+
     @cached_property
     def source_indexes(self) -> dict[str, SourceIndex]:
         """What the services mount, or will mount, by the name of the host."""

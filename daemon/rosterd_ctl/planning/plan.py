@@ -14,6 +14,7 @@ from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning import roles
 from rosterd_ctl.planning.carry_over import carry_over, predates_details
 from rosterd_ctl.planning.definitions import Definitions
+from rosterd_ctl.planning.departures import Departure, Departures, Takeover, left_out
 from rosterd_ctl.planning.image_changes import ImageChange, image_changes
 from rosterd_ctl.planning.late_copies import LateCopy
 from rosterd_ctl.planning.moves import Move
@@ -57,6 +58,8 @@ class Step:
     """The services that must find its new address. An app's own site is not among them."""
     late_copies: tuple[LateCopy, ...] = ()
     """What is copied out of its old container, once that has stopped."""
+    departures: tuple[Departure, ...] = ()
+    """What is stopped just before it starts."""
 
     def with_late_copies(self, copies: Sequence[LateCopy]) -> Step:
         own = tuple(copy for copy in copies if copy.service == self.service.name)
@@ -150,6 +153,8 @@ class Plan:
     """Those that a rollback makes what they were in its target, without running them."""
     new_data: Sequence[str] = ()
     """The sites and workers that become data. The history has to record that, even if no container changes."""
+    left_out: Sequence[Takeover] = ()
+    """The auxiliary services of a rollback's target that it does not start."""
 
     @property
     def is_empty(self) -> bool:
@@ -168,6 +173,10 @@ class Plan:
     def late_copies(self) -> list[LateCopy]:
         return [copy for step in self.all_steps for copy in step.late_copies]
 
+    @property
+    def departures(self) -> list[Departure]:
+        return [departure for step in self.all_steps for departure in step.departures]
+
     def with_late_copies(self, copies: Sequence[LateCopy]) -> Plan:
         return replace(self, steps=[step.with_late_copies(copies) for step in self.steps])
 
@@ -179,8 +188,12 @@ class Plan:
             hosts = ", ".join(host.name for host in self.definitions.placement.hosts[name])
             service = project.services[name]
             yield name, APP if units.sites_of(project, service) else service.kind, hosts, happening
+        first_successors = {departure.service: departure.successor for departure in reversed(self.departures)}
         for name in self.removed:
-            yield name, "-", "-", "stop, and keep its volumes"
+            moment = f" before {first_successors[name]} starts" if name in first_successors else ""
+            yield name, "-", "-", f"stop{moment}, and keep its volumes"
+        for takeover in self.left_out:
+            yield takeover.service, "-", "-", f"left out, since {takeover.rival} stays"
 
 
 def _with_apps(steps: Sequence[Step]) -> list[Step]:
@@ -204,6 +217,9 @@ class Planner:
         self._new_data = roles.new_data(request.declared_data, history)
         self._released = roles.with_data(history.current or Project(request.project.name, {}), self._new_data)
         self._definitions = self._make_definitions()
+        self._left_out = left_out(request.project, self._definitions, history) if request.is_rollback else {}
+        if self._left_out:
+            self._definitions = self._without(self._left_out)
         self._project = self._definitions.project
         self._services = self._project.services
         self._placed = self._definitions.placement.hosts
@@ -214,16 +230,25 @@ class Planner:
             project = roles.project_to_restore(request.project, history, self._new_data)
         else:
             project = roles.project_to_deploy(request.project, history, request.named)
-        project = carry_over(project, hosts, history)
-        return Definitions(project, place(project, request.urls, hosts, history.layout))
+        return self._placed_project(carry_over(project, hosts, history))
+
+    def _without(self, names: Collection[str]) -> Definitions:
+        project = self._definitions.project
+        services = {name: service for name, service in project.services.items() if name not in names}
+        return self._placed_project(replace(project, services=services))
+
+    def _placed_project(self, project: Project) -> Definitions:
+        return Definitions(project, place(project, self._request.urls, self._hosts, self._history.layout))
 
     @property
     def definitions(self) -> Definitions:
         return self._definitions
 
     def plan(self) -> Plan:
-        steps, removed = self._steps(), self._removed()
+        steps = self._steps()
         all_steps = _with_apps(steps)
+        stopped = {departure.service for step in all_steps for departure in step.departures}
+        removed = sorted(stopped.union(self._removed))
         created, stepped = _created_by(all_steps), {step.service.name for step in all_steps}
         started = {service.name for service in created}
         untouched = [service for name, service in self._services.items() if name not in started]
@@ -231,7 +256,7 @@ class Planner:
         behind = ({service.name for service in outdated} - stepped) | self._left_on_old_image(created)
         return Plan(
             definitions=self._definitions,
-            result=self._result(untouched, outdated, removed),
+            result=self._result(untouched, outdated, removed, stepped),
             steps=steps,
             removed=removed,
             left={service.name: self._left_reason(service) for service in untouched if service.name not in stepped},
@@ -241,9 +266,16 @@ class Planner:
             init_jobs=[service.name for service in created if self._is_init_job(service)],
             returned_migrations=self._returned_migrations,
             new_data=self._new_data,
+            left_out=list(self._left_out.values()),
         )
 
-    def _result(self, untouched: Sequence[Service], outdated: Sequence[Service], removed: Sequence[str]) -> Project:
+    def _result(
+        self,
+        untouched: Sequence[Service],
+        outdated: Sequence[Service],
+        removed: Sequence[str],
+        stepped: Collection[str],
+    ) -> Project:
         """Return the project that runs after this release, which the history stores.
 
         That is the requested project, but with the released definition of each service whose change is not applied.
@@ -254,9 +286,9 @@ class Planner:
             # Its containers are of 0.5.0, and lack the details. Storing them would make a version that never ran.
             if predates_details(service.name, self._hosts):
                 services[service.name] = service.without_details()
-        waiting = [service.name for service in outdated if not self._is_adopted_database(service)]
+        waiting = [service.name for service in outdated if not self._is_adopted_database(service, stepped)]
         requested = replace(self._project, services=services)
-        outside = set(self._running_outside_file(removed)) - self._displaced(waiting)
+        outside = set(self._running_outside_file(removed)) - self._displaced(set(waiting))
         staying = {*waiting, *outside} - set(self._returned_migrations)
         return requested.with_services_of(self._released, staying)
 
@@ -264,9 +296,12 @@ class Planner:
     def _returned_migrations(self) -> list[str]:
         return changed_migrations(self._released, self._project) if self._request.is_rollback else []
 
-    def _is_adopted_database(self, service: Service) -> bool:
-        """Return whether plain Compose has started a data service. A rollback has to know it, to lead others there."""
-        is_running_data = service.kind is Kind.DATA and not self._is_missing(service)
+    def _is_adopted_database(self, service: Service, stepped: Collection[str]) -> bool:
+        """Return whether a data service runs in a container that plain Compose or an undone release has made.
+
+        A rollback has to know it, to lead others there.
+        """
+        is_running_data = service.kind is Kind.DATA and (service.name in stepped or not self._is_missing(service))
         return is_running_data and service.name not in self._released.services
 
     def _running_outside_file(self, removed: Sequence[str]) -> list[str]:
@@ -275,13 +310,12 @@ class Planner:
         return [name for name in absent if any(host.of(name) for host in self._hosts)]
 
     def _displaced(self, waiting: Collection[str]) -> set[str]:
-        """Return the rivals of the data services that join the project. No release may have both of a pair."""
-        rivals = {host.name: Rivals(host.containers, self._history) for host in self._hosts}
+        """Return the rivals of the data services that get their requested definitions. No release may have both."""
+        rivals = {host.name: Rivals(host.name, host.containers, self._history) for host in self._hosts}
         displaced: set[str] = set()
-        not_joining = {*self._released.services, *waiting}
         for service in self._project.services_of_kind(Kind.DATA):
-            for host in self._placed[service.name] if service.name not in not_joining else ():
-                found = rivals[host.name].of(service.name, self._definitions.mounts(service, host), self._services)
+            for host in self._placed[service.name] if service.name not in waiting else ():
+                found = rivals[host.name].of(service.name, self._definitions.mounts(service, host))
                 displaced.update(rival.container.service for rival in found)
         return displaced
 
@@ -342,15 +376,22 @@ class Planner:
         versions = Counter((each.release, each.image_id) for each in host.running(service.name))
         return max(versions.values(), default=1)
 
-    def _removed(self) -> list[str]:
-        """Return the services that have containers, and are no part of this release."""
-        if self._request.named:
-            return []
+    @cached_property
+    def _removed(self) -> set[str]:
+        """The services that go in any case. A release of named services removes only what is in their way."""
+        return set() if self._request.named else self._departing
+
+    @cached_property
+    def _departing(self) -> set[str]:
+        """The services that have containers, and are no part of this release."""
+        if self._request.is_restart:
+            return set()
         present = {each.service for host in self._hosts for each in host.containers}
         if self._request.is_rollback:
             present = set(filter(self._history.project_with, present))  # also what a partial release has left
             present = {name for name in present if not self._is_running_migration(name)}
-        return sorted(present - self._services.keys() - set(self._request.inactive))
+        staying = {takeover.rival for takeover in self._left_out.values()}
+        return present.difference(self._services, self._request.inactive, self._left_out, staying)
 
     def _is_running_migration(self, name: str) -> bool:
         newest = self._history.project_with(name)
@@ -458,7 +499,13 @@ class Planner:
     def _step(self, service: Service, site: str = "") -> Step:
         replicas = {host.name: self._replicas(service, host) for host in self._placed[service.name]}
         proxies = tuple(name for name in units.proxies_of(self._project, service) if name != site)
-        return Step(self._action(service), service, replicas, proxies=proxies)
+        action = self._action(service)
+        departures = self._departures.before(service, keeps_container=action.keeps_container)
+        return Step(action, service, replicas, proxies=proxies, departures=departures)
+
+    @cached_property
+    def _departures(self) -> Departures:
+        return Departures(self._definitions, self._hosts, self._history, self._departing, self._removed)
 
     def _is_init_job(self, service: Service) -> bool:
         """Return whether a worker has to start before the sites.

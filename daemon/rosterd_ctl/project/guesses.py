@@ -80,7 +80,7 @@ def promote_apps(project: Project, known_data: Collection[str]) -> Project:
     services = dict(project.services)
     for service in candidates:
         runs_app_image = service.image.fingerprint in app_images
-        may_be_sibling = runs_app_image and not _database_ports(service)
+        may_be_sibling = runs_app_image and not database_ports(service)
         if service.name in app_names or (may_be_sibling and not _private_folder(service, apps)):
             services[service.name] = replace(service, kind=Kind.WORKER)
     return replace(project, services=services)
@@ -94,7 +94,7 @@ def guessed_data(project: Project) -> list[Service]:
 
 def database_signs(service: Service) -> str:
     """Return what makes a service almost surely a database: its port and a volume. It is empty for any other."""
-    ports, written = _database_ports(service), _written_mounts(service)
+    ports, written = database_ports(service), _written_mounts(service)
     if ports and written:
         return f"it writes {written[0].target} and has the port {min(ports)} of a database"
     return ""
@@ -102,7 +102,7 @@ def database_signs(service: Service) -> str:
 
 def may_be_app(project: Project, service: Service) -> bool:
     """Return whether a service that counts as data may rather be a part of the application."""
-    if _database_ports(service):
+    if database_ports(service):
         return False
     return service.image.fingerprint in _database_client_images(project) or bool(sites_in_front(project, service))
 
@@ -114,7 +114,7 @@ def _database_client_images(project: Project) -> set[str]:
 
 def doubtful_data(project: Project) -> list[Service]:
     """Return the guessed data that has no database's port."""
-    return [service for service in guessed_data(project) if not _database_ports(service)]
+    return [service for service in guessed_data(project) if not database_ports(service)]
 
 
 def may_be_store(project: Project, site: Service) -> bool:
@@ -144,7 +144,7 @@ def _uses_database(project: Project, service: Service) -> bool:
 @project_index
 def _database_clients(project: Project) -> set[str]:
     """Return the services that connect to one of the project's databases, or have the URL of any other."""
-    databases = {name for name, service in project.services.items() if _database_ports(service)}
+    databases = {name for name, service in project.services.items() if database_ports(service)}
     clients = set()
     for name, service in project.services.items():
         has_url = any(_DATABASE_URL.match(value) for value in service.environment.values())
@@ -158,7 +158,7 @@ def _database_reason(project: Project, service: Service) -> str:
     sites = [project.services[name] for name in sites_in_front(project, service)]
     if not service.image.is_built:
         return "it has a volume, and its image is not built here"
-    if ports := _database_ports(service):
+    if ports := database_ports(service):
         return f"{min(ports)} is the port of a database"
     if not any(_shared_mounts(site, service) for site in sites):
         return "it shares none of its volumes with the site"
@@ -169,7 +169,7 @@ def _database_reason(project: Project, service: Service) -> str:
     return ""
 
 
-def _database_ports(service: Service) -> frozenset[int]:
+def database_ports(service: Service) -> frozenset[int]:
     return _DATABASE_PORTS.intersection(service.offered_ports)
 
 
@@ -270,7 +270,7 @@ def _site_images(project: Project) -> set[str]:
 
 def possible_fronts(project: Project, worker: Service) -> Iterator[str]:
     """Yield the sites whose app a plain worker may be, although `sites_in_front` has too little evidence."""
-    if worker.declared_kind or is_named_as_job(worker) or _database_ports(worker) or sites_in_front(project, worker):
+    if worker.declared_kind or is_named_as_job(worker) or database_ports(worker) or sites_in_front(project, worker):
         return
     if not worker.image.is_built and not _uses_database(project, worker):
         return
@@ -378,7 +378,7 @@ def doubts(project: Project) -> Iterator[tuple[str, str, str]]:
         if sites := sites_in_front(project, service):
             reason = _database_reason(project, service) or "it was released as data"
             remedy = f"If it is the app behind {min(sites)}, and may be rolled back, give it `x-rosterd: {{kind: app}}`"
-        elif not _database_ports(service):
+        elif not database_ports(service):
             reason = f"it writes {_private_folder(service, [])}"
             remedy = "If it is no database, and may be rolled back, write `data` below `x-rosterd:` without it"
         else:

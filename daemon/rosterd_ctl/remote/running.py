@@ -13,6 +13,7 @@ from rosterd_ctl.remote.serving import SHORT_ID
 
 PROJECT: Final = "com.docker.compose.project"
 SERVICE: Final = "com.docker.compose.service"
+NUMBER: Final = "com.docker.compose.container-number"
 ONE_OFF: Final = "com.docker.compose.oneoff"
 CONFIG_HASH: Final = "com.docker.compose.config-hash"
 RELEASE: Final = "org.rosterd.release"

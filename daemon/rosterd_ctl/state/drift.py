@@ -17,7 +17,7 @@ def drift(hosts: Sequence[HostState], history: History, skipped: Collection[str]
     """Yield each difference, with its remedy. The services in `skipped` are left out."""
     if is_down(hosts, history):
         return
-    rivals = {host.name: Rivals(host.containers, history) for host in hosts}
+    rivals = {host.name: Rivals(host.name, host.containers, history) for host in hosts}
     for host in hosts:
         yield from _second_writers(host, history, rivals[host.name])
     yield from misplaced_data(hosts)

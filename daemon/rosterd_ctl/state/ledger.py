@@ -52,6 +52,8 @@ class Attempt:
     """The earlier hosts of each service with data that has moved since the last kept release."""
     late_copies: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """The places into which the files of an old container were copied, by service. That container has the originals."""
+    successors: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """For each departing service that it stops early, the new services beside which that one must not run again."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,7 +22,7 @@ KINDS = (
     ("DATA_SEQUENCES", "1-60", DataSequence, "sequences with writes"),
     ("MOVE_SEQUENCES", "1-30", MoveSequence, "sequences with moves"),
     ("LATE_SEQUENCES", "1-40", LateSequence, "sequences with a late volume"),
-    ("RENAME_SEQUENCES", "1-30", RenameSequence, "sequences with a renamed database"),
+    ("RENAME_SEQUENCES", "1-30", RenameSequence, "sequences with renamed services"),
     ("KILLED_COPIES", f"1-{KilledCopy.SEEDS}", KilledCopy, "killed copies into a late volume"),
 )
 

@@ -158,6 +158,8 @@ class World:
         }
         self.source = Source(PROJECT, services, own_volumes(PROJECT))
         self.versions, self._builds = {}, {}
+        self.ports = {}
+        """Those of the images that do not have 8000."""
         self.command, self.on_call = Command(), lambda: None
         self.environ = {}
         """For the programs that a command runs against a host."""
@@ -286,7 +288,8 @@ class World:
         config, images = deepcopy(written), {}
         for name, service in config["services"].items():
             image = service["image"]
-            images[name] = Image(image, fingerprint_of(self.images[image]), (8000,), is_built=image != "db")
+            ports = self.ports.get(image, (8000,))
+            images[name] = Image(image, fingerprint_of(self.images[image]), ports, is_built=image != "db")
             for mount in service.get("volumes", ()):
                 if mount["type"] == "bind":
                     mount["source"] = str(self._folder / mount["source"])

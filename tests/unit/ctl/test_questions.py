@@ -43,7 +43,7 @@ def test_pipe_may_have_a_reader_and_a_file_has_none(tmp_path):
 
 
 @pytest.mark.parametrize("command", Command)
-def test_output_in_a_file_turns_only_stored_files_into_a_warning(command):
+def test_output_in_a_file_turns_only_stored_files_and_shared_data_into_a_warning(command):
     attended, logged = (Consent(command, has_terminal=True, is_attended=each) for each in (True, False))
     changed = [check for check in Check if attended.needs_answer(check) and not logged.needs_answer(check)]
-    assert changed == [Check.LOST_FILES, Check.UNCHECKED_FILES]
+    assert changed == [Check.SHARED_DATA, Check.LOST_FILES, Check.UNCHECKED_FILES]

@@ -5,14 +5,13 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd_ctl.commands import needs
-from rosterd_ctl.commands.passthrough import status
 from rosterd_ctl.remote.running import ONE_OFF, PROJECT, SERVICE
 from tests.simulation.releases.connection import REGISTRAR
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.rename_sequences import RenameSequence, reboot, rename, stop_as_advised, watch_writers
 from tests.simulation.releases.sequences import violation
 from tests.simulation.releases.world import FOLDER, NAMED_VOLUME, UPLOADS, Accident, World
+from tests.unit.ctl.advised import as_advised, check, ends
 
 pytestmark = pytest.mark.stored_data
 
@@ -24,8 +23,6 @@ def empty(tmp_path):
     with closing(World(tmp_path)) as world:
         world.hosts = ["web1"]
         world.services["db"]["restart"] = "always"
-        world.web1.programs["rosterd", "status", "--check"] = lambda _container: (0, "OK: in sync\n", "")
-        world.web1.programs["rosterd", "status", "--unhealthy", "--json"] = lambda _container: (0, "{}", "")
         world.clashes = watch_writers(world)
         yield world
 
@@ -47,25 +44,8 @@ def undone(world):
     return world
 
 
-def ends(command, exit_code, *words):
-    assert command.exit_code == exit_code, command.output
-    for word in words:
-        assert word in command.output
-    return command
-
-
-def as_advised(world, action, *named):
-    """Run a command that is refused, stop what it names, and run it again."""
-    assert stop_as_advised(world, ends(action(*named), 2, "[renamed-service]"))
-    return action(*named)
-
-
 def databases(world):
     return [name for name in ("db", "postgres") if world.running(name)]
-
-
-def check(world):
-    return world.run(needs.STATUS, lambda session: status.show(session, ["--check"]))
 
 
 def add_foreign(world, name, mounts, project="shop", service="", *, is_one_off=False):
@@ -153,6 +133,7 @@ def test_database_of_plain_compose_stays_a_rival_after_a_failed_first_release(em
 
 
 def test_deploy_of_the_new_name_alone_does_not_keep_both_in_the_release(world):
+    world.ports["db"] = (5432,)  # migrate keeps the old name, so that nothing else shows what postgres is
     rename(world, "db", "postgres")
     ends(as_advised(world, world.deploy, "postgres"), 0)
     ends(check(world), 0)

@@ -10,10 +10,12 @@ from typing import Final
 
 from rosterd_ctl.apply.context import ApplyContext
 from rosterd_ctl.apply.operations.containers import ServiceContainers
+from rosterd_ctl.apply.operations.departures import DepartingServices
 from rosterd_ctl.apply.switch import SiteSwitch
 from rosterd_ctl.apply.verify import STEADY_S
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import CtlError
+from rosterd_ctl.planning.departures import Departure
 from rosterd_ctl.planning.late_copies import LateCopy
 from rosterd_ctl.planning.plan import Step
 from rosterd_ctl.project.model import Document
@@ -53,6 +55,7 @@ class Trial:
     """The Compose file of each host."""
     check_sites: Callable[[], None]
     """Raises SiteFailed. Every wait calls it, since a site is watched while the later operations are applied."""
+    departing: DepartingServices
 
     def wait_for(self, is_done: Callable[[], bool]) -> None:
         """Wait without a limit, for something that prints its own progress. Raises SiteFailed."""
@@ -105,6 +108,10 @@ class Operation(ABC):
         self.step = step
         self.name = step.service.name
         self.containers = ServiceContainers(trial.context.project, step, trial.records.locks)
+
+    @property
+    def departures(self) -> list[Departure]:
+        return [departure for part in self.step.parts for departure in part.departures]
 
     def describe(self) -> str:
         """Return the line that announces the operation."""
@@ -179,6 +186,11 @@ class Operation(ABC):
                 replicas.append(Replica.of(host.name, container))
                 records.ledger = records.ledger.with_tried_volumes(host.name, container, anonymous)
         records.add_replicas(replicas)
+
+    def _stop_departing(self) -> None:
+        """Stop the services that have left the file, and whose data the new containers are about to write."""
+        for part in self.parts:
+            self._trial.departing.stop_for(part)
 
     def _copy_stored_files(self, is_cancelled: Callable[[], bool] = lambda: False) -> None:
         """Fill the late volumes from the stopped containers. Each copy is recorded before it can take a write."""

@@ -41,6 +41,7 @@ class Data(Operation):
 
     def _resume(self) -> None:
         self.containers.adopt()
+        self._stop_departing()
         self._fence_rivals()
         self._lift_fence()
         self.containers.start_new()
@@ -58,9 +59,12 @@ class Data(Operation):
     def _replace(self) -> None:
         self.containers.create(self._trial.documents)
         self._record_new()
+        self._stop_departing()
         self._fence_rivals()
         self._handover.stop_old()
         self._copy_stored_files()
+        if any(departure.is_exclusive for departure in self.step.departures):
+            self.commit()  # even a start that fails may upgrade the data, which its predecessor must then not get
         self.containers.start_new()
         self._commit_once_up()
 

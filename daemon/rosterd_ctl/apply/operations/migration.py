@@ -25,6 +25,7 @@ class Migration(Operation):
     def apply(self) -> None:
         self.containers.create(self._trial.documents)
         self._record_new()
+        self._stop_departing()
         self.containers.start_new()
         host, container = self.containers.inspect_new()[0]
         running = RunningMigration(host, container)

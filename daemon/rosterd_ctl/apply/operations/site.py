@@ -98,6 +98,7 @@ class Site(Operation):
                 self._background_apps.append(app)
         self.containers.create(self._trial.documents)
         self._record_new()
+        self._stop_departing()
 
         switch = SiteSwitch(self._context, self.name, self)
         switch.start()

@@ -43,6 +43,7 @@ class Worker(Operation):
     def apply(self) -> None:
         self.containers.create(self._trial.documents)
         self._record_new()
+        self._stop_departing()
         self._handover.stop_old()
         self._copy_stored_files()
         self.containers.start_new()
