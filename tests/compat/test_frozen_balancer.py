@@ -180,7 +180,7 @@ def test_written_off_machines_outlive_an_upgrade_and_a_rollback(tmp_path, commit
     written_off = GuardFile(tmp_path, StateWriters()).read()
     assert written_off == {("nodes", "web2")}
     file.unlink()
-    asyncio.run(GuardFile(tmp_path, StateWriters()).keep(written_off))
+    asyncio.run(GuardFile(tmp_path, StateWriters()).save(written_off))
     assert lost_in(json.loads(file.read_bytes()), json.loads(recorded(commit, "guard.json"))) == []
     assert release.python("-c", READ_GUARD, tmp_path) == "('nodes', 'web2')\n"
 

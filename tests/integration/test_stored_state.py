@@ -88,7 +88,7 @@ async def prove_two_edits_of_overrides(owner):
 
 
 async def write_a_machine_off(owner):
-    await GuardFile(owner.folder, owner.writers).keep(frozenset({("nodes", "web1")}))
+    await GuardFile(owner.folder, owner.writers).save(frozenset({("nodes", "web1")}))
 
 
 async def take_a_machine_out(owner):
