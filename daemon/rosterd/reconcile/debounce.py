@@ -24,28 +24,29 @@ class Debounce:
 
     def __init__(self, pace: DebounceTimes) -> None:
         self.pace = pace
-        self._first: float | None = None
-        self._last = 0.0
+        self._first_request_at: float | None = None
+        self._last_request_at = 0.0
         self._is_immediate = False
-        self._fired: float | None = None
+        self._fired_at: float | None = None
 
     @property
     def due_at(self) -> float | None:
         """When the action is due; None while none is pending."""
-        if self._first is None:
+        if self._first_request_at is None:
             return None
-        settled = self._last + self.pace.debounce_s
         if self._is_immediate:
-            return self._first
-        due = min(settled, self._first + self.pace.max_delay_s)
-        if self._fired is None:
+            return self._first_request_at
+        quiet_at = self._last_request_at + self.pace.debounce_s
+        deadline = self._first_request_at + self.pace.max_delay_s
+        due = min(quiet_at, deadline)
+        if self._fired_at is None:
             return due
-        return max(due, self._fired + self.pace.min_interval_s)
+        return max(due, self._fired_at + self.pace.min_interval_s)
 
     def request(self, now: float) -> None:
-        if self._first is None:
-            self._first = self._last = now
-        self._last = max(self._last, now)
+        if self._first_request_at is None:
+            self._first_request_at = self._last_request_at = now
+        self._last_request_at = max(self._last_request_at, now)
 
     def request_now(self, now: float) -> None:
         """Make the action due at once, ignoring all three times: for the first complete state, and for a rollback."""
@@ -59,10 +60,10 @@ class Debounce:
     def fired(self, now: float) -> None:
         """Record an attempt: nothing is pending any more, and the minimum interval starts."""
         self.cancel()
-        self._fired = now
+        self._fired_at = now
 
     def cancel(self) -> None:
-        self._first = None
+        self._first_request_at = None
         self._is_immediate = False
 
 
@@ -73,6 +74,7 @@ class Job(Debounce):
         super().__init__(DebounceTimes(0.0, 0.0, 0.0))
         self.target: Desired | None = None
         self.not_before = now
+        """The end of the back-off."""
 
     @property
     def runs_at(self) -> float | None:

@@ -1,6 +1,6 @@
 """Connects to the held servers whose lines have no health check.
 
-HAProxy takes such a server for up, whatever happens. Nothing else tells a dead machine from one that gossip has lost.
+HAProxy counts such a server as up, whatever happens. Nothing else tells a dead machine from one that gossip has lost.
 """
 
 from __future__ import annotations
@@ -41,6 +41,7 @@ class ConnectChecks:
 
     def __init__(self, check: OwnCheck, wake: Callable[[], object]) -> None:
         self.unreachable = frozenset[ServerKey]()
+        """The servers that have failed `FALL` checks in a row, and passed none since."""
         self._check = check
         self._wake = wake
         self._tasks: dict[ServerKey, asyncio.Task[None]] = {}
@@ -57,7 +58,9 @@ class ConnectChecks:
         new = servers.keys() - self._tasks.keys()
         services = {each.name: each for each in outcome.revision.services} if new else {}
         for key in new:
-            self._tasks[key] = asyncio.create_task(self._run(key, servers[key], _only_connecting(services[key[0]])))
+            service_name, _ = key
+            service = _only_connecting(services[service_name])
+            self._tasks[key] = asyncio.create_task(self._run(key, servers[key], service))
 
     def close(self) -> None:
         self._cancel_all_but({})
@@ -102,18 +105,21 @@ def _held_without_check(outcome: Outcome) -> Iterator[tuple[ServerKey, Server]]:
 
 
 def _has_no_check(key: ServerKey, contents: ParsedConfig) -> bool:
+    """Return whether it is certain that HAProxy does not check a server, and reaches it as the daemon would."""
     options = contents.options.get(key)
-    if options is None or not _are_for_own_check(options):
+    if options is None or not _allow_connect_check(options):
         return False
-    return contents.proxies[key[0]].uncertain.isdisjoint(("server", "default-server"))
+    service, _ = key
+    return contents.proxies[service].uncertain.isdisjoint(("server", "default-server"))
 
 
 @lru_cache(maxsize=256)  # thousands of held servers have the same options
-def _are_for_own_check(options: Options) -> bool:
+def _allow_connect_check(options: Options) -> bool:
     has_variable = any(word.lstrip('"').startswith("$") for word in options)  # it may stand for `check`
     return not (has_variable or is_any_on(_CHECKED_BY_HAPROXY | _OTHER_PATH, options))
 
 
 def _only_connecting(service: ServiceSettings) -> ServiceSettings:
+    """Return the service with a check that only opens a TCP connection to the server's own port."""
     check = service.check.model_copy(update={"type": "connect", "port": None, "timeout_s": CONNECT_WITHIN_S})
     return service.with_keys({"mode": "http", "server_tls": None, "check": check})

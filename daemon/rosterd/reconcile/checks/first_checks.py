@@ -23,8 +23,8 @@ MAX_AT_ONCE: Final = 100
 TURN_WITHIN_S: Final = 0.25
 """A server whose check has not begun by then is left to HAProxy, so that checks which hang do not hold it up."""
 
-WITHIN_S: Final = 1.0
-"""So is one that has not responded in this time. With less, a busy machine would give up on a whole burst."""
+RESPONSE_WITHIN_S: Final = 1.0
+"""A server that has not responded by then is left to HAProxy. With less, a busy machine gives up on a whole burst."""
 
 GATHER_S: Final = 0.02
 """How long a result waits for the others, so that the servers are added together and share the waiting requests."""
@@ -56,6 +56,7 @@ class FirstChecks:
         self._slots = asyncio.Semaphore(MAX_AT_ONCE)
         self._unfinished = 0
         self._gathering: asyncio.TimerHandle | None = None
+        """The timer that wakes the loop `GATHER_S` after a result, if other checks are still running then."""
 
     def results(self) -> Mapping[ServerKey, CheckResult]:
         now = self._clock()
@@ -65,15 +66,15 @@ class FirstChecks:
         """Check exactly the servers that a plan for `outcome` waits for, and forget all other checks."""
         keys = [(wait.service, wait.name) for wait in waits if wait.what == OWN_CHECK]
         services = {service.name: service for service in outcome.revision.services} if keys else {}
-        followed = {}
+        wanted = {}
         for key in keys:
             service, name = key
             server = outcome.desired.lines[service][name]
             target = CheckTarget(services[service], server.endpoint)
-            is_begun = key in self._checks and self._checks[key].target == target
-            followed[key] = self._checks.pop(key) if is_begun else self._begin(server, target)
-        self.cancel()
-        self._checks = followed
+            has_begun = key in self._checks and self._checks[key].target == target
+            wanted[key] = self._checks.pop(key) if has_begun else self._begin(server, target)
+        self.cancel()  # only the unwanted checks are left
+        self._checks = wanted
 
     def cancel(self) -> None:
         for each in self._checks.values():
@@ -87,9 +88,10 @@ class FirstChecks:
         return _Check(target, task)
 
     async def _run(self, server: Server, target: CheckTarget) -> float | None:
+        """Check a server once, and return the time at which it has passed; None if it has not."""
         try:
             async with asyncio.timeout(TURN_WITHIN_S) as deadline, self._slots:
-                deadline.reschedule(asyncio.get_running_loop().time() + WITHIN_S)
+                deadline.reschedule(asyncio.get_running_loop().time() + RESPONSE_WITHIN_S)
                 has_passed = await self._check(server, target.service)
         except TimeoutError:
             return None
@@ -103,11 +105,11 @@ class FirstChecks:
         if task.cancelled():
             return
         if not self._unfinished:
-            self._report()
+            self._wake_loop()
         elif self._gathering is None:
-            self._gathering = asyncio.get_running_loop().call_later(GATHER_S, self._report)
+            self._gathering = asyncio.get_running_loop().call_later(GATHER_S, self._wake_loop)
 
-    def _report(self) -> None:
+    def _wake_loop(self) -> None:
         if self._gathering is not None:
             self._gathering.cancel()
             self._gathering = None

@@ -31,7 +31,7 @@ _NOTHING: Final = Overdue()
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class OverdueChecks:
-    """Follows HAProxy's running checks from poll to poll. `changed` asks for a poll."""
+    """Tracks HAProxy's running checks from poll to poll. `changed` asks for a poll."""
 
     socket: HAProxySocket
     membership: Membership
@@ -40,8 +40,10 @@ class OverdueChecks:
     next_poll_s: float | None = field(default=None, init=False)
     """In how many seconds HAProxy has to be polled; None while no check is running."""
     _found: dict[str, Overdue] = field(default_factory=dict, init=False)
+    """The rule's last result for each service that has an open or overdue check."""
     _lost: set[ServerKey] = field(default_factory=set, init=False)
     _restarts_after: dict[ServerKey, float] = field(default_factory=dict, init=False)
+    """For each server whose check was restarted, the time before which that is not done again."""
     _second_checks: set[asyncio.Task[None]] = field(default_factory=set, init=False)
 
     @property
@@ -51,23 +53,30 @@ class OverdueChecks:
 
     def pop_lost(self) -> frozenset[ServerKey]:
         """Return, once, the servers whose lost check keeps them down. Only adding a server again restarts its check."""
-        lost, self._lost = frozenset(self._lost), set()
+        lost = frozenset(self._lost)
+        self._lost = set()
         return lost
 
     async def update_from(
         self, running: Running, revision: ConfigRevision, factors: Mapping[str, int], now: float
     ) -> bool:
-        """Take a poll, and return whether the health of a server was changed. `factors` stretch check intervals."""
+        """Apply the rule to a poll, and return whether a server's health was set. `factors` stretch check intervals."""
         self._restarts_after = {
             key: at for key, at in self._restarts_after.items() if now < at and not _is_up(running, key)
         }
         if running.checking is None or not (running.checking or self._found):
             return False
-        found, lines, gaps = dict[str, Overdue](), list[str](), list[float]()
+        found: dict[str, Overdue] = {}
+        commands: list[str] = []
+        gaps: list[float] = []
         for service in revision.services:
-            name, facts = service.name, revision.facts[service.name]
-            last, checking = self._found.get(name, _NOTHING), running.checking.get(name, ())
-            if not (last or checking) or not (overdue_s := revision.overdue_s(service)):
+            name = service.name
+            facts = revision.facts[name]
+            last = self._found.get(name, _NOTHING)
+            checking = running.checking.get(name, ())
+            if not (last or checking):
+                continue
+            if not (overdue_s := revision.overdue_s(service)):
                 continue
             servers = running.backends.get(name, {})
             poll = Poll(
@@ -79,38 +88,46 @@ class OverdueChecks:
                 interval_s=facts.check.interval_s * factors.get(name, 1),
                 now=now,
             )
-            found[name] = overdue = overdue_after(last, poll)
-            lines += _health_lines(name, overdue, servers)
-            gaps += [poll.max_gap_s] if overdue.open else []
-            for each in overdue.second_checks[: MAX_SECOND_CHECKS - len(self._second_checks)]:
-                checked = as_checked(service, facts)
-                task = asyncio.create_task(self._check(checked, servers[each], overdue.open[each].since, now))
-                self._second_checks.add(task)
-                task.add_done_callback(self._second_checks.discard)
+            overdue = overdue_after(last, poll)
+            found[name] = overdue
+            commands += _health_commands(name, overdue, servers)
+            if overdue.open:
+                gaps.append(poll.max_gap_s)
+            free_slots = MAX_SECOND_CHECKS - len(self._second_checks)
+            for each in overdue.second_checks[:free_slots]:
+                self._start_second_check(as_checked(service, facts), servers[each], overdue.open[each].since, now)
         self._found = {name: each for name, each in found.items() if each}
         self.next_poll_s = POLL_SHARE * min(gaps) if gaps else None
-        if lines:
+        if commands:
             with suppress(ProxyError):  # the next poll reports it, and shows what is left to do
-                await self.socket.ask_batch(lines)
-        return bool(lines)
+                await self.socket.ask_batch(commands)
+        return bool(commands)
 
     def close(self) -> None:
         for task in self._second_checks:
             task.cancel()
 
+    def _start_second_check(self, service: ServiceSettings, seen: RunningServer, since: float, now: float) -> None:
+        task = asyncio.create_task(self._check(service, seen, since, now))
+        self._second_checks.add(task)
+        task.add_done_callback(self._second_checks.discard)
+
     async def _check(self, service: ServiceSettings, seen: RunningServer, since: float, now: float) -> None:
-        """Check a server until the next second check is due."""
+        """Check a server whose check in HAProxy began at `since`. Give up when the next second check is due."""
         if seen.address is None:
             return
         server = Server(seen.name, seen.id, seen.address, seen.port, seen.weight, seen.state)
         with suppress(TimeoutError):
             async with asyncio.timeout(now - since):
                 if await self.own_check(server, service):
-                    self._note_lost(service, seen.name, since, now)
+                    self._record_lost(service, seen.name, since, now)
 
-    def _note_lost(self, service: ServiceSettings, name: str, since: float, now: float) -> None:
-        key, last = (service.name, name), self._found.get(service.name, _NOTHING)
-        if (overdue := last.with_lost(name, since)) is last:
+    def _record_lost(self, service: ServiceSettings, name: str, since: float, now: float) -> None:
+        """Record that a server has passed the daemon's check, while that of HAProxy still has no response."""
+        key = service.name, name
+        last = self._found.get(service.name, _NOTHING)
+        overdue = last.with_lost(name, since)
+        if overdue is last:
             return
         self._found[service.name] = overdue
         # A template's own check may just be slower than the daemon's, so the restarted one gets all of its time.
@@ -125,10 +142,11 @@ class OverdueChecks:
 
 
 def _is_up(running: Running, key: ServerKey) -> bool:
-    server = running.backends.get(key[0], {}).get(key[1])
+    service, name = key
+    server = running.backends.get(service, {}).get(name)
     return server is not None and server.up
 
 
-def _health_lines(service: str, overdue: Overdue, servers: Mapping[str, RunningServer]) -> Iterator[str]:
+def _health_commands(service: str, overdue: Overdue, servers: Mapping[str, RunningServer]) -> Iterator[str]:
     yield from (health_line(service, name, "down") for name in sorted(overdue.out) if servers[name].up)
     yield from (health_line(service, name, "up") for name in sorted(overdue.back))

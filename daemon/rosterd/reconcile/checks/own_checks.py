@@ -26,6 +26,7 @@ class Verdict(Enum):
     """The daemon's check has to be made, or is running."""
     PASSED = auto()
     LEFT_TO_HAPROXY = auto()
+    """The server is added without a result, and gets its weight after HAProxy's first check."""
 
 
 class CheckTarget(NamedTuple):
@@ -65,7 +66,9 @@ class OwnChecks:
 
     @cached_property
     def _shipped(self) -> ShippedChecks | None:
-        contents, variables = self._outcome.desired.contents, self._outcome.revision.without_servers
+        """Tells which servers have the shipped template's check, the only one that the daemon can make exactly."""
+        contents = self._outcome.desired.contents
+        variables = self._outcome.revision.without_servers
         if contents is None:
             return None
         return ShippedChecks(contents, str(variables.proxy.hosts_file), has_declared=variables.has_declared)

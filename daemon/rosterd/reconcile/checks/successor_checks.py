@@ -24,7 +24,10 @@ class Successor:
 
 
 class SuccessorChecks:
-    """`may_reach` applies the policy for addresses, and `wake` is called when a successor has passed."""
+    """Checks each successor until one of its servers passes, and then calls `wake`.
+
+    `may_reach` applies the policy for addresses.
+    """
 
     def __init__(self, check: OwnCheck, may_reach: Callable[[Server], bool], wake: Callable[[], object]) -> None:
         self._check, self._may_reach, self._wake = check, may_reach, wake

@@ -34,6 +34,9 @@ ROUND_S: Final = 4.0
 MAX_QUERIES: Final = 20
 """Services whose status one poll reads for the first time, and one round reads again."""
 
+_SERVERS: Final = 4
+"""The type in `show stat` that selects servers."""
+
 
 def stored_in(state_dir: Path) -> StoredJson[frozenset[str]]:
     return StoredJson(state_dir / "unauthorized-checks.json", _names_in)
@@ -51,23 +54,17 @@ class UnauthorizedChecks:
         """The services with the default check that have not had a server up yet."""
         self._read: dict[str, None] = {}
         """The other services with the default check, the most recently read last."""
-        self._round_at = 0.0
+        self._next_round_at = 0.0
         self._writer = writers.add(self._file.path, self._write, self._log_file_error)
         self.services = self._writer.load(self._file.read, frozenset())
+        """The services whose default check has got 401."""
 
     async def update_from(self, running: Running, revision: ConfigRevision, now: float) -> None:
-        """Take a poll, and read the status of the checks that are due."""
+        """Read the status of the checks that are due after a poll, and store the services that get 401."""
         if revision is not self._revision:
-            self._follow(revision)
-        due = dict(islice(_one_server_each(self._unread, running, revision), MAX_QUERIES))
-        if now >= self._round_at:
-            self._round_at = now + ROUND_S
-            due.update(islice(_one_server_each(self._read, running, revision), MAX_QUERIES))
-        for name in due:
-            self._unread.pop(name, None)
-            self._read.pop(name, None)
-            self._read[name] = None
-        for (name, server), status in (await self._statuses(due)).items():
+            self._select_services(revision)
+        statuses = await self._statuses(self._pick_due(running, revision, now))
+        for (name, server), status in statuses.items():
             if status == "401" and name not in self.services:
                 self.services |= {name}
                 effect = (
@@ -77,7 +74,19 @@ class UnauthorizedChecks:
                 log.warning("service.check_unauthorized", service=name, server=server, effect=effect)
         await self._writer.save(self.services)
 
-    def _follow(self, revision: ConfigRevision) -> None:
+    def _pick_due(self, running: Running, revision: ConfigRevision, now: float) -> Mapping[str, int]:
+        """Return the services to read now, each with the id of one server, and move them to the end of the turn."""
+        due = dict(islice(_one_server_each(self._unread, running, revision), MAX_QUERIES))
+        if now >= self._next_round_at:
+            self._next_round_at = now + ROUND_S
+            due.update(islice(_one_server_each(self._read, running, revision), MAX_QUERIES))
+        for name in due:
+            self._unread.pop(name, None)
+            self._read.pop(name, None)
+            self._read[name] = None
+        return due
+
+    def _select_services(self, revision: ConfigRevision) -> None:
         """Forget the services that are gone or have a check of their own, and find those to watch."""
         self._revision = revision
         is_on = revision.settings.proxy.check_after_401 == "connect"
@@ -88,11 +97,12 @@ class UnauthorizedChecks:
         with_default = filter(has_default_check, services)
         watched = [each.name for each in with_default if revision.written_check(each) == DEFAULT_REQUEST]
         self._unread = dict.fromkeys(name for name in watched if name not in self._read)
-        self._read = dict.fromkeys(filter(set(watched).__contains__, self._read))
+        still_watched = set(watched)
+        self._read = dict.fromkeys(name for name in self._read if name in still_watched)
 
     async def _statuses(self, server_ids: Mapping[str, int]) -> Mapping[ServerKey, str]:
         if server_ids:
-            query = ";".join(f"show stat {service} 4 {number}" for service, number in server_ids.items())
+            query = ";".join(f"show stat {service} {_SERVERS} {number}" for service, number in server_ids.items())
             with suppress(ProxyError):  # the next poll reports it, and the next round asks again
                 return statuses_in(await self._socket.ask(query))
         return {}

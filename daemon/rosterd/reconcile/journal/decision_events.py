@@ -6,6 +6,7 @@ Event names and fields are literals, because a test compares them with docs/refe
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from functools import partial
 from itertools import islice
 from typing import Final, TypeAlias
 
@@ -29,7 +30,8 @@ _AboutServer: TypeAlias = Held | Exclusion
 
 
 def log_manual_states(before: Mapping[ServerKey, AdminState], after: Mapping[ServerKey, AdminState]) -> None:
-    many, single = split_groups(sorted(after.keys() - before.keys()), lambda key: (key[0], after[key].value))
+    new = sorted(after.keys() - before.keys())
+    many, single = split_groups(new, partial(_service_and_state, after))
     for (service, state), keys in many.items():
         log.warning(
             "servers.manual_state_set",
@@ -47,12 +49,18 @@ def log_manual_states(before: Mapping[ServerKey, AdminState], after: Mapping[Ser
             state=after[service, server].value,
             effect="the server stays in this state",
         )
-    many, single = split_groups(sorted(before.keys() - after.keys()), lambda key: (key[0], before[key].value))
+    ended = sorted(before.keys() - after.keys())
+    many, single = split_groups(ended, partial(_service_and_state, before))
     for (service, was), keys in many.items():
         names = [name for _, name in keys[:MAX_LISTED]]
         log.info("servers.manual_state_cleared", service=service, was=was, servers_total=len(keys), names=names)
     for service, server in single:
         log.info("server.manual_state_cleared", service=service, server=server, was=before[service, server].value)
+
+
+def _service_and_state(states: Mapping[ServerKey, AdminState], key: ServerKey) -> tuple[str, str]:
+    service, _ = key
+    return service, states[key].value
 
 
 def log_away(before: Container[ServerKey], after: Iterable[ServerKey]) -> None:
@@ -89,7 +97,7 @@ def log_decision(old: Decision | None, new: Decision, kept_for_s: Callable[[Held
     """Log what has changed. `kept_for_s` gives the seconds until a held server is removed, None if unlimited."""
     old = old or NO_DECISION
     _log_guard(old, new)
-    _log_kept(old.held, new.held, kept_for_s)
+    _log_holds(old.held, new.held, kept_for_s)
     if old.exclusions is not new.exclusions:
         before, after = old.excluded, new.excluded
         _log_barred(before[Category.BARRED], after[Category.BARRED])
@@ -116,7 +124,7 @@ def log_stray_states(old: Decision | None, new: Decision, table: Table) -> None:
         )
 
 
-def _log_kept(before: Iterable[Held], after: Iterable[Held], kept_for_s: Callable[[Held], float | None]) -> None:
+def _log_holds(before: Iterable[Held], after: Iterable[Held], kept_for_s: Callable[[Held], float | None]) -> None:
     if before is after:
         return  # there may be thousands
     were, are = _by_server(before), _by_server(after)
@@ -140,7 +148,8 @@ def _log_kept(before: Iterable[Held], after: Iterable[Held], kept_for_s: Callabl
             reason=REASONS[hold.why],
             removed_in_s=kept_for_s(hold),
         )
-    many, single = split_groups([were[key] for key in sorted(were.keys() - are.keys())], _service_and_reason)
+    ended = [were[key] for key in sorted(were.keys() - are.keys())]
+    many, single = split_groups(ended, _service_and_reason)
     for (service, why), holds in many.items():
         log.info("servers.released", service=service, was=why, servers_total=len(holds), names=_names(holds))
     for hold in single:
@@ -190,8 +199,10 @@ def _log_full(were: Mapping[str, Mapping[str, Exclusion]], are: Mapping[str, Map
 
 
 def _log_damped(before: Sequence[Exclusion], after: Sequence[Exclusion]) -> None:
-    were, are = ({(each.service, each.name): each for each in some} for some in (before, after))
-    many, single = split_groups([are[key] for key in sorted(are.keys() - were.keys())], _service_of)
+    were = {(each.service, each.name): each for each in before}
+    are = {(each.service, each.name): each for each in after}
+    new = [are[key] for key in sorted(are.keys() - were.keys())]
+    many, single = split_groups(new, _service_of)
     for service, found in many.items():
         log.warning(
             "servers.damped",
@@ -207,7 +218,8 @@ def _log_damped(before: Sequence[Exclusion], after: Sequence[Exclusion]) -> None
             server=each.name,
             effect="the server waits until its member stops changing",
         )
-    many, single = split_groups([were[key] for key in sorted(were.keys() - are.keys())], _service_of)
+    ended = [were[key] for key in sorted(were.keys() - are.keys())]
+    many, single = split_groups(ended, _service_of)
     for service, found in many.items():
         log.info("servers.admitted", service=service, servers_total=len(found), names=_names(found))
     for each in single:
@@ -215,17 +227,16 @@ def _log_damped(before: Sequence[Exclusion], after: Sequence[Exclusion]) -> None
 
 
 def _log_guard(old: Decision, new: Decision) -> None:
-    before, overridden = old.guard, old.guard_overridden
-    if new.guard_overridden and not overridden:
+    if new.guard_overridden and not old.guard_overridden:
         log.warning(
             "guard.overridden",
             reason=new.guard_overridden,
             effect="servers of failed members are removed when their hold time is over",
         )
-    elif new.guard and not before:
+    elif new.guard and not old.guard:
         log.warning("guard.engaged", reason=new.guard, effect="failed members are kept")
-    elif (before or overridden) and not (new.guard or new.guard_overridden):
-        log.info("guard.released", was=before or overridden)
+    elif (old.guard or old.guard_overridden) and not (new.guard or new.guard_overridden):
+        log.info("guard.released", was=old.guard or old.guard_overridden)
 
 
 MAX_SINGLE_SERVICES = 10
@@ -239,7 +250,11 @@ def log_check_intervals(
     old, new = between_common_ends(before, after)
     factors = {each.service: each.check_interval_factor for each in before[old]}
     pairs = zip(after[new], services[new], strict=True)
-    changed = [pair for pair in pairs if factors.get(pair[0].service, 1) != pair[0].check_interval_factor]
+    changed = [
+        (backend, service)
+        for backend, service in pairs
+        if factors.get(backend.service, 1) != backend.check_interval_factor
+    ]
     if len(changed) > MAX_SINGLE_SERVICES:
         intervals_s = [service.check.interval_s * backend.check_interval_factor for backend, service in changed]
         log.info(

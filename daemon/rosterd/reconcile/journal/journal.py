@@ -99,7 +99,7 @@ _EVENTS = {
     Transition.QUARANTINED: "member.quarantined",
 }
 
-_LOUD = frozenset({Transition.FAILED, Transition.UNSEEN, Transition.QUARANTINED})
+_WARNED_OF = frozenset({Transition.FAILED, Transition.UNSEEN, Transition.QUARANTINED})
 
 
 def log_member_changes(changes: Iterable[Change]) -> None:
@@ -110,14 +110,14 @@ def log_member_changes(changes: Iterable[Change]) -> None:
         names = [change.name for change in alike[:MAX_LISTED]]
         if len(alike) <= MAX_LISTED:
             _log_each(transition, alike)
-        elif transition in _LOUD:
+        elif transition in _WARNED_OF:
             log.warning("members.unhealthy", change=transition.value, members_total=len(alike), names=names)
         else:
             log.info("members.changed", change=transition.value, members_total=len(alike), names=names)
 
 
 def _log_each(transition: Transition, changes: Iterable[Change]) -> None:
-    write = log.warning if transition in _LOUD else log.info
+    write = log.warning if transition in _WARNED_OF else log.info
     for change in changes:
         write(_EVENTS[transition], member=change.name, node=change.node, detail=change.detail)
 
@@ -252,11 +252,13 @@ def removed_lines(lines: Sequence[LineChange]) -> list[str]:
 def _with_section(line: LineChange) -> str:
     if line.section == line.line:  # a heading is its own section
         return line.line
-    section, _, _ = line.section.partition(" from ")  # the section `defaults` that it uses
+    section, _, _ = line.section.partition(" from ")  # cut off the name of the `defaults` section that it uses
     return f"{section}: {line.line}"
 
 
 class Journal:
+    """Owns the current trace, and logs and counts what the stages report."""
+
     def __init__(self, traces: Iterator[Trace], metrics: Metrics, clock: Callable[[], float]) -> None:
         self.metrics = metrics
         self._traces = traces
@@ -326,9 +328,10 @@ class Journal:
         now = self._clock()
         seconds = self._trace.seconds_to_applied(now)
         self.metrics.acted(done, seconds)
+        changes = filter(None, map(in_words, done))
         log.info(
             "servers.changed",
-            changes=list(islice(filter(None, map(in_words, done)), MAX_LISTED)) or ["routing updated"],
+            changes=list(islice(changes, MAX_LISTED)) or ["routing updated"],
             actions_total=len(done),
             wake_to_applied_s=round(seconds, 4),
             wake_to_plan_s=round(self._trace.seconds_to_plan(now), 4),

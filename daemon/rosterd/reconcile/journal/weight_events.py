@@ -19,8 +19,12 @@ def log_weights(logged: Mapping[str, Weights], current: Mapping[str, Weights]) -
     for service in sorted(current.keys() | logged.keys()):
         before, after = logged.get(service), current.get(service)
         _log_zone(service, before.zone if before else None, after.zone if after else None)
-        _log_panic_mode(service, *(each.panic_mode if each else PanicMode() for each in (before, after)))
+        _log_panic_mode(service, _panic_mode_of(before), _panic_mode_of(after))
         _log_ejections(service, before.ejected if before else {}, after.ejected if after else {})
+
+
+def _panic_mode_of(weights: Weights | None) -> PanicMode:
+    return weights.panic_mode if weights else PanicMode()
 
 
 def _log_zone(service: str, before: Zone | None, after: Zone | None) -> None:
@@ -51,28 +55,35 @@ def _log_panic_mode(service: str, before: PanicMode, after: PanicMode) -> None:
 
 
 def _log_ejections(service: str, before: Mapping[str, Ejection], after: Mapping[str, Ejection]) -> None:
-    new, over = sorted(after.keys() - before.keys()), sorted(before.keys() - after.keys())
+    _log_ejected(service, sorted(after.keys() - before.keys()), after)
+    _log_readmitted(service, sorted(before.keys() - after.keys()))
+
+
+def _log_ejected(service: str, new: list[str], ejections: Mapping[str, Ejection]) -> None:
     if len(new) > MAX_SINGLE_SERVERS:
         log.warning(
             "servers.ejected",
             service=service,
             servers_total=len(new),
             names=new[:MAX_LISTED],
-            max_for_s=max(after[name].lasts_s for name in new),
+            max_for_s=max(ejections[name].lasts_s for name in new),
             effect="the servers get next to no traffic for this time",
         )
-        new = []
+        return
     for name in new:
         log.warning(
             "server.ejected",
             service=service,
             server=name,
-            error_ratio=round(after[name].error_ratio, 2),
-            for_s=after[name].lasts_s,
+            error_ratio=round(ejections[name].error_ratio, 2),
+            for_s=ejections[name].lasts_s,
             effect="the server gets next to no traffic for this time",
         )
-    if len(over) > MAX_SINGLE_SERVERS:
-        log.info("servers.readmitted", service=service, servers_total=len(over), names=over[:MAX_LISTED])
-        over = []
-    for name in over:
+
+
+def _log_readmitted(service: str, names: list[str]) -> None:
+    if len(names) > MAX_SINGLE_SERVERS:
+        log.info("servers.readmitted", service=service, servers_total=len(names), names=names[:MAX_LISTED])
+        return
+    for name in names:
         log.info("server.readmitted", service=service, server=name)

@@ -27,18 +27,20 @@ _NO_RESPONSE: Final = (CheckFailure.TIMEOUT, CheckFailure.TLS_TIMEOUT)
 
 
 class Overload:
-    """Follows the responses of the servers that time out."""
+    """Counts the responses of the servers that time out."""
 
     def __init__(self) -> None:
         self.servers: Mapping[ServerKey, float] = {}
         """The servers that are probably overloaded, each with the time of the newest evidence."""
         self._suspects: dict[ServerKey, int] = {}
+        """The servers that time out, each with its id."""
         self._baselines: dict[ServerKey, int] = {}
+        """The responses of each suspect at its first reading or its last evidence. A new worker counts anew."""
         self._pid = 0
         self._read_at = -inf
 
     def record_poll(self, running: Running, changed: Iterable[ServerKey], now: float) -> list[int]:
-        """Take a poll, and return the ids of the servers whose counters `record_counters` needs now."""
+        """Update the suspects, and return the ids of those whose counters `record_counters` needs now."""
         seen = ((key, _find(running, key)) for key in (*self._suspects, *changed))
         self._suspects = {key: server.id for key, server in seen if server and _times_out(server)}
         of_worker = self._baselines if running.pid == self._pid else {}
@@ -61,11 +63,15 @@ class Overload:
 
 
 def _find(running: Running, key: ServerKey) -> RunningServer | None:
-    return running.backends.get(key[0], {}).get(key[1])
+    service, name = key
+    return running.backends.get(service, {}).get(name)
 
 
 def _times_out(server: RunningServer) -> bool:
-    """Return whether responses would show a backlog. A server that is up also responds if only its check is slow."""
+    """Return whether connections to a server time out, or its checks do and it is down.
+
+    A slow check alone is no evidence: a server that is still up responds to requests anyway.
+    """
     return server.check_failure in _NO_CONNECTION or (server.check_failure in _NO_RESPONSE and not server.up)
 
 

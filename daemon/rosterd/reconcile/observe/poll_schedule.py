@@ -16,6 +16,7 @@ from rosterd.proxy.runtime_api.worker import MAX_ASKED, PartialQuery
 from rosterd.system.event_loop import next_time
 
 ABSENT_POLL_S = 0.25
+"""The longest interval while HAProxy does not respond."""
 
 EFFECT_POLL_S = 0.003
 """Delay of the first poll after an action. Later ones back off, up to `MAX_EFFECT_POLL_S`."""
@@ -47,6 +48,7 @@ class PollSchedule:
         self._full_due_at = now
         self._min_servers = min_servers
         self._effect_s = EFFECT_POLL_S
+        """The delay of the next poll for an awaited effect."""
         self._full_took_s = 0.0
         self._partial_took_s = 0.0
         self._is_partial = False
@@ -86,7 +88,8 @@ class PollSchedule:
     def request(self, now: float) -> None:
         """Poll soon for an awaited effect; each call waits longer."""
         took_s = self._partial_took_s if self._is_partial else self._full_took_s
-        self.due_at = min(self.due_at, now + max(self._effect_s, _pause_s(took_s, MIN_PAUSE_FACTOR)))
+        delay_s = max(self._effect_s, _pause_s(took_s, MIN_PAUSE_FACTOR))
+        self.due_at = min(self.due_at, now + delay_s)
         self._effect_s = min(MAX_EFFECT_POLL_S, self._effect_s * EFFECT_POLL_GROWTH)
 
     def request_for_checks(self, now: float) -> None:
@@ -104,7 +107,8 @@ class PollSchedule:
 
     def request_within(self, seconds: float, now: float) -> None:
         """Poll all servers within this time, or later if a poll takes long."""
-        self._request_full(now + max(seconds, _pause_s(self._full_took_s, MIN_PAUSE_FACTOR)))
+        min_pause_s = _pause_s(self._full_took_s, MIN_PAUSE_FACTOR)
+        self._request_full(now + max(seconds, min_pause_s))
 
     def request_in_quiet(self, seconds: float, running: Running | None, now: float) -> None:
         """Poll all servers within this time, as far as `MAX_IDLE_SHARE` allows.
@@ -112,7 +116,8 @@ class PollSchedule:
         Few servers are exempt: if their poll takes long, the machine is busy, and the poll matters all the more.
         """
         is_cheap = running is None or self._has_few_servers(running)
-        self._request_full(now + max(seconds, 0.0 if is_cheap else _pause_s(self._full_took_s, 1 / MAX_IDLE_SHARE)))
+        min_pause_s = 0.0 if is_cheap else _pause_s(self._full_took_s, 1 / MAX_IDLE_SHARE)
+        self._request_full(now + max(seconds, min_pause_s))
 
     def _partial_query(self, running: Running | None, actions: Sequence[Action] = ()) -> PartialQuery | None:
         if running is None or self._has_few_servers(running) or len(actions) > MAX_ASKED or self.awaits_queue:

@@ -45,6 +45,12 @@ class Silence:
             return Silence()
         since = now if self.since is None else self.since
         if not processes.workers:
-            return Silence(since, _HANGS if now >= since + IDLE_AFTER_S else "")
-        patience_s, reason = (GONE_AFTER_S, _SOCKET_LOST) if is_gone else (UNRESPONSIVE_AFTER_S, _HANGS)
+            patience_s = IDLE_AFTER_S
+            reason = _HANGS
+        elif is_gone:
+            patience_s = GONE_AFTER_S
+            reason = _SOCKET_LOST
+        else:
+            patience_s = UNRESPONSIVE_AFTER_S
+            reason = _HANGS
         return Silence(since, reason if now >= since + patience_s else "")

@@ -1,4 +1,4 @@
-"""The one poller of HAProxy's request counters. It reads only what its followers want, and as often as they do."""
+"""The one poller of HAProxy's request counters. It reads only what its subscribers want, and as often as they do."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ IDLE_EVERY_S: Final = 2.0
 
 
 class Interest(NamedTuple):
-    """What a follower wants to have read at present."""
+    """What a subscriber wants to have read at present."""
 
     services: Collection[str] = ()
     every_s: float = IDLE_EVERY_S
@@ -27,9 +27,9 @@ class Interest(NamedTuple):
     with_backends: bool = False
 
 
-class Follower(Protocol):
+class Subscriber(Protocol):
     def interest(self, took_s: float, /) -> Interest:
-        """`took_s` is how long its last reading took."""
+        """Return what to read next. `took_s` is how long its last reading took."""
 
     async def on_reading(self, reading: Reading | None) -> None:
         """Called at each interval; with None if it wanted nothing, or HAProxy did not respond."""
@@ -38,7 +38,7 @@ class Follower(Protocol):
 class CounterFeed:
     def __init__(self, socket: HAProxySocket, haproxy: HAProxyState, clock: Callable[[], float]) -> None:
         self._socket, self._haproxy, self._clock = socket, haproxy, clock
-        self._wakeups: dict[Follower, asyncio.Event] = {}
+        self._wakeups: dict[Subscriber, asyncio.Event] = {}
 
     async def read(
         self, services: Collection[str], tables: Collection[str] = (), *, with_backends: bool = False
@@ -48,23 +48,26 @@ class CounterFeed:
         present = running.backends.keys() & services if running else ()  # HAProxy refuses a name that it lacks
         return await read_counters(self._socket, present, tables, with_backends=with_backends)
 
-    async def serve(self, follower: Follower) -> None:
-        """Feed a follower until cancelled."""
-        wakeup, took_s = self._wakeups.setdefault(follower, asyncio.Event()), 0.0
+    async def serve(self, subscriber: Subscriber) -> None:
+        """Read for a subscriber at its interval, until cancelled."""
+        wakeup = self._wakeups.setdefault(subscriber, asyncio.Event())
+        took_s = 0.0
         while True:
             wakeup.clear()
-            began_at, interest, reading = self._clock(), follower.interest(took_s), None
+            began_at = self._clock()
+            interest = subscriber.interest(took_s)
+            reading = None
             if interest.services or interest.tables:
                 with contextlib.suppress(ProxyError):  # the loop reports it
                     reading = await self.read(interest.services, interest.tables, with_backends=interest.with_backends)
-            await follower.on_reading(reading)
+            await subscriber.on_reading(reading)
             now = self._clock()
             took_s = now - began_at
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(next_time(now, interest.every_s) - now):
                     await wakeup.wait()
 
-    def hurry(self, follower: Follower) -> None:
-        """End a follower's present interval, since its interest has changed."""
-        if follower in self._wakeups:
-            self._wakeups[follower].set()
+    def hurry(self, subscriber: Subscriber) -> None:
+        """End a subscriber's present interval, since its interest has changed."""
+        if subscriber in self._wakeups:
+            self._wakeups[subscriber].set()

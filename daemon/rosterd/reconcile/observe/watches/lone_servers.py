@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, NamedTuple
 
 from rosterd.config.service_facts import as_checked
 from rosterd.model import Server, ServerKey
@@ -16,6 +16,11 @@ from rosterd.system.event_loop import pause
 from rosterd.weights.panic_mode import PanicMode
 
 CHECK_EVERY_S: Final = 1.0
+
+
+class _LoneServer(NamedTuple):
+    server: Server
+    service: ServiceSettings
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
@@ -32,6 +37,7 @@ class LoneServers:
     changed: Callable[[], object]
     own_check: OwnCheck
     passing: frozenset[ServerKey] = field(default=frozenset(), init=False)
+    """The servers that have passed the daemon's last check."""
 
     async def run(self) -> None:
         while True:
@@ -39,13 +45,19 @@ class LoneServers:
             await pause(CHECK_EVERY_S)
 
     async def check(self) -> None:
-        panic_modes, found = self.panic_modes(), dict[ServerKey, tuple[Server, ServiceSettings]]()
-        for service in self.services():
-            if (panic_mode := panic_modes.get(service.name)) and (name := panic_mode.lone_server):
-                checked = as_checked(service, self.facts()[service.name])
-                found[service.name, name] = panic_mode.checks.servers[name], checked
-        results = await asyncio.gather(*(self.own_check(server, service) for server, service in found.values()))
-        passing = frozenset(key for key, result in zip(found, results, strict=True) if result)
+        lone = self._lone_servers()
+        results = await asyncio.gather(*(self.own_check(each.server, each.service) for each in lone.values()))
+        passing = frozenset(key for key, has_passed in zip(lone, results, strict=True) if has_passed)
         if passing != self.passing:
             self.passing = passing
             self.changed()
+
+    def _lone_servers(self) -> dict[ServerKey, _LoneServer]:
+        panic_modes = self.panic_modes()
+        found = {}
+        for service in self.services():
+            panic_mode = panic_modes.get(service.name)
+            if panic_mode and (name := panic_mode.lone_server):
+                checked = as_checked(service, self.facts()[service.name])
+                found[service.name, name] = _LoneServer(panic_mode.checks.servers[name], checked)
+        return found

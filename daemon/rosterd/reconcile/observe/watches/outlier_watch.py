@@ -33,17 +33,17 @@ class OutlierWatch:
         return self.found.get(service.name, _NO_OUTLIERS).out if service.error_limit else {}
 
     def interest(self, took_s: float) -> Interest:
-        every_s = min(MAX_COUNT_EVERY_S, max(COUNT_EVERY_S, ceil(took_s / MAX_COUNTING_SHARE)))
+        affordable_s = ceil(took_s / MAX_COUNTING_SHARE)
+        every_s = min(MAX_COUNT_EVERY_S, max(COUNT_EVERY_S, affordable_s))
         return Interest([each.name for each in self.services() if each.error_limit], every_s)
 
     async def on_reading(self, reading: Reading | None) -> None:
         services = [service for service in self.services() if service.error_limit]
         if reading is None and services:
             return  # a HAProxy that does not respond changes nothing
-        counters = dict[str, dict[str, Counters]]()
-        for (name, server), row in reading.counters.items() if reading else ():
-            counters.setdefault(name, {})[server] = row
-        now, before = self.clock(), self.found
+        counters = _counters_by_service(reading) if reading else {}
+        now = self.clock()
+        before = self.found
         self.found = {
             each.name: outliers_after(
                 before.get(each.name, _NO_OUTLIERS),
@@ -56,3 +56,10 @@ class OutlierWatch:
         }
         if any(each.out != before.get(name, _NO_OUTLIERS).out for name, each in self.found.items()):
             self.changed()
+
+
+def _counters_by_service(reading: Reading) -> dict[str, dict[str, Counters]]:
+    by_service: dict[str, dict[str, Counters]] = {}
+    for (service, server), counters in reading.counters.items():
+        by_service.setdefault(service, {})[server] = counters
+    return by_service

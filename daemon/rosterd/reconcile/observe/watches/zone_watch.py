@@ -36,6 +36,7 @@ class ZoneWatch:
     clock: Callable[[], float]
     changed: Callable[[], object]
     found: Mapping[str, Distances] = field(default_factory=dict, init=False)
+    """The distances of the zones, by the tag that names them."""
 
     def priorities_for(self, service: ServiceSettings) -> Priorities:
         """Return the order of the zones for a service; empty while none is known."""
@@ -51,12 +52,13 @@ class ZoneWatch:
         reachability = self.agent.reachability
         if reachability.error or self.clock() < reachability.since + SETTLES_WITHIN_S:
             return
-        own = self.membership.tags_of(self.agent.snapshot.agent) if self.agent.snapshot else {}
-        tags = {each.prefer for each in self.services() if each.prefer in own and not each.spill_priority}
-        entries, before = self.membership.table.entries.values(), self.found
-        nodes = {tag: nodes_to_ask(entries, tag, own[tag]) for tag in tags if tag is not None}
+        own_tags = self.membership.tags_of(self.agent.snapshot.agent) if self.agent.snapshot else {}
+        zone_tags = {each.prefer for each in self.services() if each.prefer in own_tags and not each.spill_priority}
+        entries = self.membership.table.entries.values()
+        before = self.found
+        nodes = {tag: nodes_to_ask(entries, tag, own_tags[tag]) for tag in zone_tags if tag is not None}
+        names = chain.from_iterable(in_zone for zones in nodes.values() for in_zone in zones.values())
         try:
-            names = chain.from_iterable(names for zones in nodes.values() for names in zones.values())
             times = await self.round_trips(islice(names, MAX_ASKED)) if nodes else {}
         except SerfError:
             return
