@@ -76,11 +76,12 @@ class FileReloads:
         self._watch = FileWatch(tracker, clock)
         self._debounce = Debounce(PACE)
         self._repair = Debounce(PACE)
+        """For the one further reload within the minute, after a reload that may have found half of a file."""
         self._request: _Request | None = None
-        self._serving = 0
+        self._answering = 0
         """The number of the last request that the reload in progress answers; 0 if it is an automatic one."""
         self._began_at = 0.0
-        self._check_at = self._retry_at = -math.inf
+        self._next_check_at = self._retry_at = -math.inf
         self._without_config_at = -math.inf if disk.exists else time.time()
         """A Unix time at which HAProxy had no file to start from. No worker is older than that."""
         self._obstacle = ""
@@ -116,7 +117,7 @@ class FileReloads:
     @property
     def due_at(self) -> float | None:
         """When a pass is needed for a reload or a check that waits."""
-        times = (self._reload_at, self._retry_at, self._check_at if self._tracker.needs_check else None)
+        times = (self._reload_at, self._retry_at, self._next_check_at if self._tracker.needs_check else None)
         now = self._clock()
         return min((at for at in times if at is not None and at > now), default=None)
 
@@ -129,10 +130,12 @@ class FileReloads:
 
         `is_idle` says that the pass has neither sent commands, nor waits for a reload or for the trial of an edit.
         """
-        tracker, request = self._tracker, self._request
-        await self._observe(running)
-        self._schedule()
-        plan, self._obstacle = None, ""
+        tracker = self._tracker
+        request = self._request
+        await self._update_tracker(running)
+        self._update_debounces()
+        plan = None
+        self._obstacle = ""
         if running is None:
             self._obstacle = "HAProxy does not respond"
             if request is not None:
@@ -155,13 +158,14 @@ class FileReloads:
         last = self._history.last_since(self._began_at)
         if last is None:  # it was postponed
             self._retry_at = self._clock() + RETRY_S
-        elif self._serving:
+        elif self._answering:
             error = self._rejections() or last.error
-            self._answer(self._serving, "failed" if error else "reloaded", error)
+            self._answer(self._answering, "failed" if error else "reloaded", error)
         elif last.error and not tracker.loadable:  # no worker has started, so the corrected file need not wait
             self._pause_checks(self._clock() - self._began_at)
         else:
-            now, was_repair = self._clock(), not self._debounce.is_due(self._began_at)
+            now = self._clock()
+            was_repair = not self._debounce.is_due(self._began_at)
             self._debounce.fired(now)
             if was_repair:
                 self._repair.fired(now)
@@ -169,14 +173,20 @@ class FileReloads:
                 self._repair.cancel()
 
     def _is_check_due(self) -> bool:
-        """A reload that is about to begin checks the files itself, and would have to wait for another check."""
-        now, reload_at = self._clock(), self._reload_at
-        is_reload_near = reload_at is not None and now < reload_at <= now + PACE.debounce_s
-        return now >= self._check_at and not is_reload_near
+        """Return whether HAProxy may check the changed files now.
 
-    def _schedule(self) -> None:
+        Not just before a reload, which checks them itself and would have to wait for this check.
+        """
+        now = self._clock()
+        reload_at = self._reload_at
+        is_reload_near = reload_at is not None and now < reload_at <= now + PACE.debounce_s
+        return now >= self._next_check_at and not is_reload_near
+
+    def _update_debounces(self) -> None:
         """Keep the times of the next reload and of the repair in step with the files."""
-        tracker, loadable, now = self._tracker, self._tracker.loadable, self._clock()
+        tracker = self._tracker
+        loadable = tracker.loadable
+        now = self._clock()
         if not loadable:
             self._debounce.cancel()
         elif self._debounce.due_at is None:
@@ -188,8 +198,10 @@ class FileReloads:
         elif self._repair.due_at is None:
             self._repair.request(now)
 
-    async def _observe(self, running: Running | None) -> None:
-        tracker, rollout = self._tracker, self._rollout
+    async def _update_tracker(self, running: Running | None) -> None:
+        """Tell the tracker which files the configuration reads, and which worker runs."""
+        tracker = self._tracker
+        rollout = self._rollout
         tracker.set_watching(is_on=rollout.last_good_or_candidate.settings.reload.watch_files)
         if not rollout.error:
             tracker.awaited = {}
@@ -206,28 +218,31 @@ class FileReloads:
             await self._tracker.track(self._disk.as_written)
 
     async def _learn_worker(self, running: Running) -> bool:
-        """Return whether it is known what the worker has."""
+        """Tell the tracker when a new worker began, and so what it has read. Return False if HAProxy is silent."""
         if self._tracker.versions and not self._tracker.knows_worker(running.pid):
             asked_at = time.time()
             try:
                 age_s = max_age_s(await self._runtime.ask(SHOW_INFO))
             except ProxyError:  # the next poll reports it
                 return False
-            await self._tracker.learn_worker(running.pid, max(asked_at - age_s, self._without_config_at))
+            earliest_start = max(asked_at - age_s, self._without_config_at)
+            await self._tracker.learn_worker(running.pid, earliest_start)
         return True
 
     async def _automatic_reload(self) -> Reload | None:
-        if self._clock() < self._check_at and self._tracker.rejections:
+        if self._clock() < self._next_check_at and self._tracker.rejections:
             return None
         self._obstacle = await self._worker_limit.obstacle(ReasonKind.FILE)
         if self._obstacle:
             self._retry_at = self._clock() + RETRY_S
             return None
-        self._serving = 0
+        self._answering = 0
         return Reload(self._reasons())
 
     async def _requested_reload(self, request: _Request, running: Running) -> Reload | None:
-        tracker, number = self._tracker, self._requests.received
+        """Return the reload for a request; None if it has to wait, or was answered without one."""
+        tracker = self._tracker
+        number = self._requests.received
         self._retry_at = self._clock() + RETRY_S
         if unfinished := self._watch.unfinished:
             self._obstacle = f"{unfinished[0]} is still being written"
@@ -245,7 +260,7 @@ class FileReloads:
         if self._obstacle:
             return None
         tracker.retry_rejected()
-        self._serving = number
+        self._answering = number
         return Reload((Reason(ReasonKind.REQUESTED, "requested by an operator"), *self._reasons()))
 
     def _reasons(self) -> tuple[Reason, ...]:
@@ -255,12 +270,14 @@ class FileReloads:
         return "\n".join(f"{name} is rejected: {error}" for name, error in self._tracker.errors.items())
 
     def _answer(self, number: int, outcome: str, error: str) -> None:
+        """Answer the requests up to `number`. One that has come meanwhile stays open."""
         self._requests = replace(self._requests, answered=number, outcome=outcome, error=error)
         if number == self._requests.received:
             self._request = None
 
     def _pause_checks(self, took_s: float) -> None:
-        self._check_at = self._clock() + min(max(MIN_CHECK_GAP_S, CHECK_GAP_FACTOR * took_s), MAX_CHECK_GAP_S)
+        gap_s = min(max(MIN_CHECK_GAP_S, CHECK_GAP_FACTOR * took_s), MAX_CHECK_GAP_S)
+        self._next_check_at = self._clock() + gap_s
 
     # --- for the status --------------------------------------------------------------------------------------------
 

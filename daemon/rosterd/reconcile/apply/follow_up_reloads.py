@@ -53,7 +53,8 @@ class FollowUpReloads:
         self._clock = clock
         self._answers: Mapping[str, Answer] = {}
         """The late answers that were judged last."""
-        self._not_before = self._began_at = clock()
+        self._not_before = clock()
+        self._began_at = self._not_before
 
     @property
     def due_at(self) -> float | None:
@@ -78,14 +79,15 @@ class FollowUpReloads:
         if not (is_idle and has_cause) or self._clock() < self._not_before:
             return None
         try:
-            reasons = (*await self._moves(), *self._returning.reasons(self._clock()))
+            moves = await self._reasons_from_dns()
         except ProxyError:  # the next poll reports it
-            self._wait()
+            self._retry_later()
             return None
+        reasons = (*moves, *self._returning.reasons(self._clock()))
         if not reasons:
             return None
         if await self._worker_limit.obstacle(reasons[0].kind):
-            self._wait()
+            self._retry_later()
             return None
         self._began_at = self._clock()
         return Reload(reasons)
@@ -93,13 +95,13 @@ class FollowUpReloads:
     def finish(self) -> None:
         """Record the result of the reload that `next_reload` has returned."""
         if self._history.last_since(self._began_at) is None:  # it was postponed
-            self._wait()
+            self._retry_later()
             return
         self._lookups.discard(self._answers)
         if self._returning.reasons(self._began_at):
             self._returning.end()
 
-    async def _moves(self) -> tuple[Reason, ...]:
+    async def _reasons_from_dns(self) -> tuple[Reason, ...]:
         """Return a reason for each server to which a late answer gives another address."""
         self._answers = self._lookups.unused
         moves = await self._address_changes() if self._answers else []
@@ -118,5 +120,5 @@ class FollowUpReloads:
         ask = partial(self._master.ask_worker, workers[0])
         return await read_address_changes(ask, text, self._members(), self._answers)
 
-    def _wait(self) -> None:
+    def _retry_later(self) -> None:
         self._not_before = self._clock() + RETRY_S

@@ -58,8 +58,10 @@ def members_past_deadline(
 
 
 class OldWorkers:
-    """`stops` returns the limit in seconds of each service that has less time than its worker.
+    """Polls the master for old workers, and closes their sessions.
 
+    `stops` returns the limit in seconds of each service that has less time than its worker.
+    `worker` returns the process id of the current worker.
     `gone` returns the members whose time to finish their requests is over.
     """
 
@@ -75,13 +77,13 @@ class OldWorkers:
         self.since: Mapping[int, float] = {}
         """When each old worker was first seen as one, by its process id."""
         self._master = master
-        self._stops = stops
-        self._worker = worker
-        self._alone: int | None = None
+        self._stop_limits = stops
+        self._current_worker = worker
+        self._only_worker: int | None = None
         """The current worker, once no old one is left beside it."""
         self._metrics = metrics
         self._clock = clock
-        self._gone = gone
+        self._gone_members = gone
         self._cleared: dict[int, frozenset[str]] = {}
         """The members whose sessions were closed in each old worker."""
 
@@ -91,22 +93,23 @@ class OldWorkers:
             await pause(POLL_EVERY_S)
 
     async def poll_if_needed(self) -> None:
-        worker = self._worker()
-        if worker is not None and worker == self._alone:
+        worker = self._current_worker()
+        if worker is not None and worker == self._only_worker:
             return
         with suppress(ProxyError):
             await self.poll()
-            self._alone = None if self.since else worker
+            self._only_worker = None if self.since else worker
 
     async def poll(self) -> None:
-        """Note which workers are old, and close the sessions whose time is over. Raises `ProxyError`."""
+        """Record which workers are old, and close the sessions whose time is over. Raises `ProxyError`."""
         workers = (await self._master.processes()).old_workers
-        now, stops = self._clock(), self._stops()
+        now = self._clock()
+        stops = self._stop_limits()
         self.since = {worker.pid: self.since.get(worker.pid, now) for worker in workers}
         self._cleared = {pid: self._cleared.get(pid, frozenset()) for pid in self.since}
-        gone = self._gone() if workers else frozenset()
+        gone = self._gone_members() if workers else frozenset()
         for pid, since in self.since.items():
-            with suppress(ProxyError):  # one that hangs keeps no other from its end
+            with suppress(ProxyError):  # a worker that hangs must not hold up the others
                 if over := {service for service, stop_s in stops.items() if now >= since + stop_s}:
                     await self._close_services(pid, over)
                 if not gone <= self._cleared[pid]:
@@ -115,21 +118,21 @@ class OldWorkers:
 
     async def _close_services(self, pid: int, services: set[str]) -> None:
         response = await self._master.socket.ask(by_master(SHOW_SERVICES, pid))
-        # The list of sessions may have thousands of other services.
+        # Ask for the counts first: the list of sessions may have thousands of other services.
         if any(figures.sessions for (service, _), figures in figures_in(response) if service in services):
             await self._close(pid, lambda session: session.service in services)
 
     async def _close(self, pid: int, is_over: Callable[[Session], bool]) -> None:
-        found = sessions_in(await self._master.socket.ask(by_master(SHOW_SESSIONS, pid)))
-        closed = list(filter(is_over, found))
-        counted: Counter[str] = Counter()
+        response = await self._master.socket.ask(by_master(SHOW_SESSIONS, pid))
+        to_close = list(filter(is_over, sessions_in(response)))
+        closed: Counter[str] = Counter()
         try:
-            for first in range(0, len(closed), MAX_COMMANDS):
-                some = closed[first : first + MAX_COMMANDS]
-                commands = ";".join(f"shutdown session {session.id}" for session in some)
+            for first in range(0, len(to_close), MAX_COMMANDS):
+                batch = to_close[first : first + MAX_COMMANDS]
+                commands = ";".join(f"shutdown session {session.id}" for session in batch)
                 await self._master.socket.ask(by_master(commands, pid))
-                counted.update(session.service for session in some)
+                closed.update(session.service for session in batch)
         finally:  # the next poll closes those that are left
-            self._metrics.cut(counted.total())
-            for service, sessions in counted.items():
+            self._metrics.cut(closed.total())
+            for service, sessions in closed.items():
                 log.warning("old_worker.sessions_cut", pid=pid, service=service, sessions=sessions)

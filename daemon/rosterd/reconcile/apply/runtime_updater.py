@@ -8,6 +8,7 @@ instead.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 import structlog
 
@@ -26,13 +27,20 @@ MAX_REFUSALS = 10_000
 """A worker that refuses commands is reloaded long before this many."""
 
 
+class _Refusal(NamedTuple):
+    action: Action
+    text: str
+
+
 class RuntimeUpdater:
     def __init__(self, socket: HAProxySocket, metrics: Metrics) -> None:
         self._socket = socket
         self._metrics = metrics
         self._refused: dict[Action, str] = {}
         self._pid = 0
+        """The worker that has refused these actions."""
         self._failures = 0
+        """The batches in a row whose result is not known."""
 
     @property
     def prefers_reload(self) -> bool:
@@ -57,27 +65,30 @@ class RuntimeUpdater:
         Raises `ProxyUnreachable` or `ProxyGarbled`: any number of the actions may have run.
         """
         if before.pid != self._pid:
-            self._pid, self._refused = before.pid, {}
+            self._pid = before.pid
+            self._refused = {}
         done: list[Action] = []
         running = before
         for start in range(0, len(actions), MAX_BATCH):
-            part = actions[start : start + MAX_BATCH]
-            self._failures += 1
-            results, running = await carry_out(self._socket, part, then, some)
+            batch = actions[start : start + MAX_BATCH]
+            self._failures += 1  # it stays counted if the next line raises
+            results, running = await carry_out(self._socket, batch, then, some)
             self._failures = 0
             # An action that is neither done nor refused found a busy server: the plan asks again.
-            pairs = list(zip(part, results, strict=True))
-            done += (now_done := [action for action, result in pairs if isinstance(result, Done)])
-            self._note_cuts([action for action in now_done if isinstance(action, CutSessions)])
-            self._take_refusals([(action, result.text) for action, result in pairs if isinstance(result, Rejected)])
+            pairs = list(zip(batch, results, strict=True))
+            succeeded = [action for action, result in pairs if isinstance(result, Done)]
+            refusals = [_Refusal(action, result.text) for action, result in pairs if isinstance(result, Rejected)]
+            done += succeeded
+            self._log_cuts([action for action in succeeded if isinstance(action, CutSessions)])
+            self._record_refusals(refusals)
         return tuple(done), running
 
-    def _take_refusals(self, refusals: Sequence[tuple[Action, str]]) -> None:
+    def _record_refusals(self, refusals: Sequence[_Refusal]) -> None:
         for action, text in refusals:
             self._metrics.refused(action)
             if len(self._refused) < MAX_REFUSALS:
                 self._refused[action] = text
-        many, single = split_groups(refusals, lambda refusal: (refusal[0].service, type(refusal[0]).__name__))
+        many, single = split_groups(refusals, lambda refusal: (refusal.action.service, type(refusal.action).__name__))
         for (service, command), alike in many.items():
             log.warning(
                 "runtime.commands_rejected",
@@ -85,7 +96,7 @@ class RuntimeUpdater:
                 command=command,
                 servers_total=len(alike),
                 names=[action.name for action, _ in alike[:MAX_LISTED]],
-                error=alike[0][1],
+                error=alike[0].text,
                 effect="HAProxy is reloaded instead",
             )
         for action, text in single:
@@ -98,7 +109,7 @@ class RuntimeUpdater:
                 effect="HAProxy is reloaded instead",
             )
 
-    def _note_cuts(self, cuts: Sequence[CutSessions]) -> None:
+    def _log_cuts(self, cuts: Sequence[CutSessions]) -> None:
         many, single = split_groups(cuts, lambda cut: cut.service)
         for service, alike in many.items():
             log.warning(

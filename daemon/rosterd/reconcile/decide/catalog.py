@@ -1,4 +1,4 @@
-"""The services stage: gives each revision its table of services, and owns the claims of the declared ones.
+"""Gives each revision its table of services, and owns the claims of the declared ones.
 
 Declarations and the rollback of a canary are no edits: nothing is tried for them, and they go on while an edit is
 rejected. A candidate sees the same claims under its own settings, but only the last good revision changes them.
@@ -69,11 +69,15 @@ class _Settled:
     claims: Claims | None = None
     demands: Mapping[str, Demand] | None = None
     expires_at: float | None = None
+    """When the settlement has to be made again although its input is the same."""
     in_maintenance: frozenset[str] = frozenset()
 
     @classmethod
     def of(cls, revision: ConfigRevision, shared: Declarers) -> _Settled:
-        """The revisions that admit every member have the `shared` declarers, so that an edit parses no tags again."""
+        """Return the state of a new revision.
+
+        One that admits every member gets the `shared` declarers, so that an edit parses no tags again.
+        """
         tags = TagCheck(has_blocks=bool(revision.settings.declared), rule_sets=revision.rulebook.sets)
         permits = permits_of(revision)
         if permits is not None and any(block.match for block in permits.blocks):
@@ -95,6 +99,7 @@ def permits_of(revision: ConfigRevision) -> Permits | None:
 
 
 def _ignored_tags(template: Template) -> frozenset[str]:
+    """Return the tags that set a key which the template never mentions."""
     source = "".join((template.source, *(part.source for part in template.parts)))
     words = {tag: word_of(ServiceSettings, tag) for tag in tag_keys(ServiceSettings)}
     return frozenset(tag for tag, word in words.items() if word not in source)
@@ -102,14 +107,17 @@ def _ignored_tags(template: Template) -> frozenset[str]:
 
 def declared_once(revision: ConfigRevision, members: Table, served: ServersByBackend, claims: Claims) -> ConfigRevision:
     """Return the revision with the services that these members declare at the time 0, for a command."""
-    known, sources = _Settled.of(revision, Declarers()), []
-    if known.permits is not None:
-        declarers = known.declarers
+    settled = _Settled.of(revision, Declarers())
+    sources = []
+    if settled.permits is not None:
+        declarers = settled.declarers
         declarers.follow(members, served, claims, parts_of(claims))
-        settlement = settle(*divide(claims, declarers.demands, known.permits), known.permits, 0.0)
-        sources.append(settlement.source(known.permits, declarers))
+        divided = divide(claims, declarers.demands, settled.permits)
+        settlement = settle(*divided, settled.permits, 0.0)
+        sources.append(settlement.source(settled.permits, declarers))
         claims = settlement.claims
-    table = _without_unprotected(ServiceTable.of(revision.settings.services, *sources), known.tags, members, served)
+    table = ServiceTable.of(revision.settings.services, *sources)
+    table = _without_unprotected(table, settled.tags, members, served)
     table = without_closed_projects(table, revision.settings.policy.open_projects, members, served)
     table = without_futile_waits(table, members, claims, 0.0)
     return revision if table == revision.table else revision.with_services(table)
@@ -135,11 +143,12 @@ class Catalog:
         self._rollout, self._file, self._steering, self._steps = rollout, file, steering, steps
         self._declarers = Declarers()
         self._settled: list[_Settled] = []
-        self._errors: frozenset[ServiceError] = frozenset()
+        """That of the last good revision, if there is one, and then that of the candidate."""
+        self._logged_errors: frozenset[ServiceError] = frozenset()
         self.unused_tags: UnusedTags = {}
         now = clock()
         self._writer: StateWriter[Claims] = writers.add(
-            file.path, lambda claims: file.write(claims, clock()), self._note_file_error
+            file.path, lambda claims: file.write(claims, clock()), self._log_file_error
         )
         self.claims = self._writer.load(partial(file.read, now), {})
         # The remembered services must exist before the servers that HAProxy runs in them are adopted.
@@ -161,7 +170,8 @@ class Catalog:
         self._rollout.rebind(revisions)
         applied = self._settled[0]
         self._commit(applied)
-        self._note_unused_tags(applied.tags.found, members)
+        self._log_new_errors(applied.revision.table)
+        self._update_unused_tags(applied.tags.found, members)
         await self._writer.save(self.claims)  # before HAProxy gets their routes, which it also does after a failure
         return applied.revision.table is not before
 
@@ -176,23 +186,23 @@ class Catalog:
         return "forgotten"
 
     def record_health(self, served: ServersByBackend, answering: Mapping[ServerKey, bool]) -> None:
+        """Record in the claims which services have ever passed a health check, or have only failed it."""
         self.claims = with_history(self.claims, served, answering)
 
     def successors(self, members: Table) -> dict[Handover, Successor]:
         """Return the handovers that the last update allows, each with what has to pass a health check first."""
-        known = self._settled[0]
-        if known.permits is None or not known.settlement.bids or known.settlement.claims is not self.claims:
+        settled = self._settled[0]
+        if settled.permits is None or not settled.settlement.bids or settled.settlement.claims is not self.claims:
             return {}
         successors = {}
-        for handover in possible_handovers(
-            known.settlement, removed_services(members, self.claims, DELETED), known.in_maintenance
-        ):
+        deleted = removed_services(members, self.claims, DELETED)
+        for handover in possible_handovers(settled.settlement, deleted, settled.in_maintenance):
             bid = handover.bid
-            service = known.permits.service(bid.offer.role, bid.request)
+            service = settled.permits.service(bid.offer.role, bid.request)
             if isinstance(service, ServiceSettings):
-                subjects = (members.entries[name].subject for name in known.declarers.members_with(bid.offer))
+                subjects = (members.entries[name].subject for name in settled.declarers.members_with(bid.offer))
                 servers = [_server_of(each, service) for each in subjects if isinstance(each, Member)]
-                successors[handover] = Successor(effective_service(service, known.revision.settings.proxy), servers)
+                successors[handover] = Successor(effective_service(service, settled.revision.settings.proxy), servers)
         return successors
 
     def hand_over(self, handover: Handover) -> None:
@@ -250,16 +260,19 @@ class Catalog:
         yield settled.settlement.source(permits, settled.declarers)
 
     def _commit(self, settled: _Settled) -> None:
-        if settled.claims is self.claims and settled.settlement.claims is not self.claims:  # not if one was forgotten
+        """Make the claims of a settlement the present ones, unless `forget` has changed these since it was made."""
+        if settled.claims is self.claims and settled.settlement.claims is not self.claims:
             _log_changes(self.claims, settled.settlement.claims)
             self.claims = settled.claims = settled.settlement.claims
-        known = self._errors
-        self._errors = frozenset(replace(each, spared=frozenset()) for each in settled.revision.table.errors)
-        for each in self._errors - known:
+
+    def _log_new_errors(self, table: ServiceTable) -> None:
+        logged = self._logged_errors
+        self._logged_errors = frozenset(replace(each, spared=frozenset()) for each in table.errors)
+        for each in self._logged_errors - logged:
             members = list(each.members[:10])
             log.warning("declaration.refused", service=each.service, members=members, reason=each.text)
 
-    def _note_unused_tags(self, found: UnusedTags, members: Table) -> None:
+    def _update_unused_tags(self, found: UnusedTags, members: Table) -> None:
         if found is self.unused_tags:
             return
         new = {name: tags for name, tags in found.items() if tags != self.unused_tags.get(name)}
@@ -267,16 +280,18 @@ class Catalog:
         for each, names in warnings_by_tag(new, members).items():
             log.warning("tag.unused", tag=each.tag, members=list(names[:10]), reason=each.text)
 
-    def _note_file_error(self, error: Exception) -> None:
+    def _log_file_error(self, error: Exception) -> None:
         effect = "after a restart, a route that two roles declare goes to the first by name"
         log.warning("claims.backup_failed", error=f"{self._file.path}: {error}", effect=effect)
 
 
 def _server_of(member: Member, service: ServiceSettings) -> Server:
-    return Server(member.name, 0, member.address, Ports([service]).port_of(member, service), 1, AdminState.READY)
+    port = Ports([service]).port_of(member, service)
+    return Server(name=member.name, id=0, address=member.address, port=port, weight=1, state=AdminState.READY)
 
 
 def _keys(claim: StoredClaim) -> dict[str, object]:
+    """Return the keys that a claim sets for its service, as the log shows them."""
     lists = {"redirect_from": claim.redirects.names, "rules": claim.protection.rules, "allow": claim.protection.allow}
     return dict(claim.options) | {key: list(values) for key, values in lists.items() if values}
 

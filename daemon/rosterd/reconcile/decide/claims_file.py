@@ -29,7 +29,7 @@ _PARTS: Final = "parts"
 
 
 class ClaimsFile:
-    """Times are monotonic in memory, where `now` is the present one, and Unix time in the file."""
+    """Reads and writes the claims. Times are Unix time in the file; in memory they are monotonic, as `now` is."""
 
     def __init__(self, state_dir: Path) -> None:
         self.path = state_dir / NAME
@@ -40,11 +40,16 @@ class ClaimsFile:
 
     def write(self, claims: Claims, now: float) -> None:
         """Raises what `read` does."""
-        hidden = {name for role, claim in claims.items() if claim.protection for name in (role, claim.site_of)}
+        protected = {name for role, claim in claims.items() if claim.protection for name in (role, claim.site_of)}
         fields: dict[str, dict[str, object]] = {"services": {}}
         for role, claim in sorted(claims.items()):
-            section = _PROTECTED if role in hidden else "services"
-            fields.setdefault(_PARTS if claim.part_of else section, {})[role] = _row(claim, now)
+            if claim.part_of:
+                section = _PARTS
+            elif role in protected:
+                section = _PROTECTED
+            else:
+                section = "services"
+            fields.setdefault(section, {})[role] = _row(claim, now)
         self._stored(now).write(fields)
 
     def _stored(self, now: float) -> StoredJson[Claims]:
@@ -80,20 +85,27 @@ def _claim(role: str, row: Any, now: float) -> StoredClaim:  # noqa: ANN401  any
     if not routes:
         raise ValueError(f"{role} has no route")
     since = row["vacant_since"]
+    vacant_since = None if since is None else now - max(0.0, time.time() - since)
+    redirect_from = tuple(map(host_name, row.get("redirect_from", ())))
+    site_of = plain_name(row["site_of"]) if "site_of" in row else ""
+    rules = tuple(map(plain_name, row.get("rules", ())))
+    allow = tuple(map(str, row.get("allow", ())))
     return StoredClaim(
-        routes,
-        options,
-        None if since is None else now - max(0.0, time.time() - since),
-        Redirects(tuple(map(host_name, row.get("redirect_from", ()))), str(row.get("redirect_to", ""))),
-        plain_name(row["site_of"]) if "site_of" in row else "",
-        Protection(tuple(map(plain_name, row.get("rules", ()))), tuple(map(str, row.get("allow", ())))),
-        History(row.get("history", History.SERVED)),
-        plain_name(row["part_of"]) if "part_of" in row else "",
-        frozenset(map(str, row.get("places", ()))),
+        routes=routes,
+        options=options,
+        vacant_since=vacant_since,
+        redirects=Redirects(redirect_from, str(row.get("redirect_to", ""))),
+        site_of=site_of,
+        protection=Protection(rules, allow),
+        history=History(row.get("history", History.SERVED)),
+        part_of=plain_name(row["part_of"]) if "part_of" in row else "",
+        places=frozenset(map(str, row.get("places", ()))),
     )
 
 
 def _route(text: str) -> Route:
-    """0.3.0 stored names that a tag may no longer have, such as a..example.org."""
+    """Parse a stored route, less strictly than a tag: 0.3.0 stored names such as a..example.org."""
     host, _, path = text.partition("/")
-    return Route(host and host_name(host).lower(), path_prefix(one_literal_prefix(f"/{path}")).rstrip("/"))
+    host = host and host_name(host).lower()
+    prefix = path_prefix(one_literal_prefix(f"/{path}"))
+    return Route(host, prefix.rstrip("/"))

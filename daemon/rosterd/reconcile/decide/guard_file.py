@@ -19,7 +19,7 @@ FILE: Final = "guard.json"
 class GuardFile:
     def __init__(self, state_dir: Path, writers: StateWriters) -> None:
         self._file = StoredJson(state_dir / FILE, _machines_in)
-        self._writer = writers.add(self._file.path, self._write, self._log_failure)
+        self._writer = writers.add(self._file.path, self._write, self._log_file_error)
 
     def read(self) -> frozenset[ServerKey]:
         return self._writer.load(self._file.read, frozenset())
@@ -32,7 +32,7 @@ class GuardFile:
         rows = [{"service": service, "member": name} for service, name in sorted(written_off)]
         self._file.write({"written_off": rows})
 
-    def _log_failure(self, error: Exception) -> None:
+    def _log_file_error(self, error: Exception) -> None:
         effect = "a restart of rosterd may end the isolation guard"
         log.warning("guard.backup_failed", error=f"{self._file.path}: {error}", effect=effect)
 

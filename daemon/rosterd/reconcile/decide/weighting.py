@@ -85,7 +85,7 @@ class Weighting:
     def advance(self, outcome: Outcome, now: float) -> Outcome:
         """Return the outcome with effective weights, and keep them: the next ones build on them."""
         found = self._weights_of(outcome, now)
-        self._watch(found, now)
+        self._watch_new_failures(found, now)
         self.weights = found
         return self._weighted(outcome, found)
 
@@ -106,8 +106,9 @@ class Weighting:
         return outcome.with_desired(self._cache.get(desired, backends, forced))
 
     def _facts(self, outcome: Outcome) -> Iterator[Facts]:
-        running, snapshot = self._haproxy.running, self._agent.snapshot
-        tags = self._membership.tags_of(snapshot.agent) if snapshot else {}
+        running = self._haproxy.running
+        snapshot = self._agent.snapshot
+        own_tags = self._membership.tags_of(snapshot.agent) if snapshot else {}
         for service, backend in zip(outcome.revision.weighted, outcome.desired.backends, strict=True):
             if not service.is_adjusted:
                 continue
@@ -120,18 +121,21 @@ class Weighting:
                 running=running.backends.get(service.name, {}) if running else last_seen,
                 answered=self._haproxy.answered,
                 own_passing=self.lone_servers.passing,
-                zone=tags.get(service.prefer or "", ""),
+                zone=own_tags.get(service.prefer or "", ""),
                 zone_order=self.zone_watch.priorities_for(service),
                 outliers=self.outliers.ejected_in(service),
                 in_file=outcome.revision.facts[service.name],
                 ports=outcome.revision.ports,
             )
 
-    def _watch(self, found: Mapping[str, Weights], now: float) -> None:
+    def _watch_new_failures(self, found: Mapping[str, Weights], now: float) -> None:
+        """Have health polled often for one check interval, if more of a service's checks fail than before."""
         for service, each in found.items():
-            failing, last = len(each.panic_mode.failing), self.weights.get(service)
-            is_more = failing > (len(last.panic_mode.failing) if last else 0)
-            if is_more and failing >= WATCHED_SHARE * (each.panic_mode.passing + failing):
+            last = self.weights.get(service)
+            failing_before = len(last.panic_mode.failing) if last else 0
+            failing = len(each.panic_mode.failing)
+            total = each.panic_mode.passing + failing
+            if failing > failing_before and failing >= WATCHED_SHARE * total:
                 self.watch_until = now + each.facts.in_file.check.interval_s
 
     @property
@@ -141,14 +145,16 @@ class Weighting:
 
     def next_poll_s(self, now: float) -> float | None:
         """Return in how many seconds HAProxy has to be polled at the latest; None if the weights do not care."""
-        return min((seconds for each in self.weights.values() for seconds in _polls_s(each, now)), default=None)
+        return min(
+            (seconds for each in self.weights.values() for seconds in _poll_deadlines_s(each, now)), default=None
+        )
 
     def actions_before_stop(self, running: Running, now: float) -> Iterator[Action]:
         """Yield the actions that leave HAProxy able to go on without the daemon."""
         for service, last in self.weights.items():
             found = running.backends.get(service, {})
-            alone = weigh(replace(last.facts, is_unattended=True), last, now).backend
-            for server in alone.servers:
+            unattended = weigh(replace(last.facts, is_unattended=True), last, now)
+            for server in unattended.backend.servers:
                 if (seen := found.get(server.name)) is None:
                     continue
                 if server.weight != seen.weight and (seen.weight > 0 or seen.standby):
@@ -161,7 +167,8 @@ class Weighting:
         return all(_is_trial(action, self.weights.get(action.service)) for action in actions)
 
     def log_changes(self) -> None:
-        logged, self._logged = self._logged, self.weights
+        logged = self._logged
+        self._logged = self.weights
         log_weights(logged, self.weights)
 
 
@@ -173,8 +180,10 @@ def _is_trial(action: Action, weights: Weights | None) -> bool:
     return isinstance(action, EnableChecks | IgnoreChecks)
 
 
-def _polls_s(weights: Weights, now: float) -> Iterator[float]:
-    check, written = weights.facts.service.check, weights.facts.in_file.check
+def _poll_deadlines_s(weights: Weights, now: float) -> Iterator[float]:
+    """Yield, for each thing that a service's weights wait for, the seconds within which it needs a poll."""
+    check = weights.facts.service.check
+    written = weights.facts.in_file.check
     if weights.facts.service.panic_ratio:  # before the last servers go down, and no later than the settings ask
         yield min(each.fast_interval_s * max(1, each.fall - 1) for each in (written, check))
     if (trial_s := weights.panic_mode.next_trial_s(now)) is not None:

@@ -17,6 +17,7 @@ class AgentState:
         self.reachability = Reachability(now)
         self.snapshot: Snapshot | None = None
         self.machine: frozenset[Address] = frozenset()
+        """The addresses of this machine."""
         self.joins = False
         """Whether the agent was seen to join other members, so that its table may lack them for a while."""
         self.missing_nodes: tuple[MissingNode, ...] = ()

@@ -63,7 +63,7 @@ class HAProxyState:
 
     @property
     def down(self) -> Mapping[ServerKey, None]:
-        """The servers that the isolation guard takes for dead; none while HAProxy is unreachable."""
+        """The servers that the isolation guard counts as dead; none while HAProxy is unreachable."""
         return {} if self.running is None else self._servers.down
 
     def update(
@@ -75,7 +75,8 @@ class HAProxyState:
     ) -> TakenOut | None:
         """Record an observation. Return the servers that are taken out; None if nothing has changed."""
         self.reachability.record_response(now)
-        self.running = running = self._marked(running)
+        running = self._marked(running)
+        self.running = running
         newest = running.pid, running.structure, running.backends, template_servers, own_weights
         if newest == self._newest:
             return None
@@ -117,6 +118,7 @@ class HAProxyState:
         self._passed.add(keys, pid)
 
     def forget(self) -> None:
+        """Mark what HAProxy runs as unknown, until the next observation."""
         self.running = None
 
     def _marked(self, running: Running) -> Running:
@@ -149,6 +151,8 @@ class HAProxyState:
 
 
 class _MarkedService(NamedTuple):
+    """The servers of one service with `standby` set, and the two inputs from which they were made."""
+
     parked: Mapping[str, None]
     observed: Mapping[str, RunningServer]
     marked: Mapping[str, RunningServer]
@@ -181,13 +185,13 @@ def _marked_service(
 ) -> _MarkedService:
     last = last or _MarkedService({}, {}, {})
     names = changed_keys(last.parked, parked) | changed_keys(last.observed, observed)
-    found = {name: _marked(observed[name], is_parked=name in parked) for name in names if name in observed}
+    found = {name: _with_standby(observed[name], is_parked=name in parked) for name in names if name in observed}
     changes = {name: server for name, server in found.items() if server != last.marked.get(name)}
     gone = [name for name in names if name in last.marked and name not in observed]
     return _MarkedService(parked, observed, with_changes(last.marked, changes, gone))
 
 
-def _marked(server: RunningServer, *, is_parked: bool) -> RunningServer:
+def _with_standby(server: RunningServer, *, is_parked: bool) -> RunningServer:
     standby = is_parked and server.weight == 0
     return server if standby == server.standby else replace(server, standby=standby)
 
@@ -205,12 +209,14 @@ class _PassedOwnCheck:
 
     def add(self, keys: Iterable[ServerKey], pid: int) -> None:
         if pid != self._pid:
-            self._pid, self._servers = pid, {}
+            self._pid = pid
+            self._servers = {}
         self._servers.update(dict.fromkeys(keys))
 
     def marked(self, running: Running) -> Running:
         """Return the observation with these servers marked, and forget those that need it no more."""
-        last, self._servers = self._servers, {}
+        last = self._servers
+        self._servers = {}
         if not last or running.pid != self._pid:
             return running
         changes: dict[str, dict[str, RunningServer]] = {}
@@ -224,7 +230,8 @@ class _PassedOwnCheck:
                 server = replace(seen, checked=True, checking=False, checked_by_daemon=True)
                 if before is not None and before == server:
                     server = before
-                self._servers[service, name] = changes.setdefault(service, {})[name] = server
+                self._servers[service, name] = server
+                changes.setdefault(service, {})[name] = server
         marked = {service: with_changes(running.backends[service], servers) for service, servers in changes.items()}
         return replace(running, backends={**running.backends, **marked}) if marked else running
 
@@ -234,6 +241,7 @@ class _SeenServers:
 
     def __init__(self) -> None:
         self.answers: Mapping[ServerKey, bool] = {}
+        """Whether the check of each server passes; absent where that is not known."""
         self.down: Mapping[ServerKey, None] = {}
         self.taken_out: Mapping[ServerKey, RunningServer] = {}
         """The servers that an operator or the file has taken out."""
@@ -241,16 +249,21 @@ class _SeenServers:
 
     def update(self, backends: Mapping[str, Mapping[str, RunningServer]]) -> list[ServerKey]:
         """Record the observed servers, and return those whose check has begun to pass."""
-        answers, out, gone, newly_answering = dict[ServerKey, bool](), dict(self.taken_out), [], []
-        down, not_down = dict[ServerKey, None](), list[ServerKey]()
+        answers: dict[ServerKey, bool] = {}
+        without_answer: list[ServerKey] = []
+        newly_answering: list[ServerKey] = []
+        down: dict[ServerKey, None] = {}
+        not_down: list[ServerKey] = []
+        taken_out = dict(self.taken_out)
         for service in changed_keys(self._backends, backends):
             before, after = self._backends.get(service, {}), backends.get(service, {})
             for name in changed_keys(before, after):
-                key, server = (service, name), after.get(name)
-                out.pop(key, None)
+                key = service, name
+                server = after.get(name)
+                taken_out.pop(key, None)
                 is_up = None if server is None else answer_of(server)
                 if is_up is None:
-                    gone.append(key)
+                    without_answer.append(key)
                 else:
                     answers[key] = is_up
                     if is_up and not self.answers.get(key):
@@ -260,10 +273,11 @@ class _SeenServers:
                 elif key in self.down:
                     not_down.append(key)
                 if server is not None and _is_taken_out(server):
-                    out[key] = server
+                    taken_out[key] = server
         self.down = with_changes(self.down, down, not_down)
-        self.answers = with_changes(self.answers, answers, gone)
-        self.taken_out, self._backends = out, backends
+        self.answers = with_changes(self.answers, answers, without_answer)
+        self.taken_out = taken_out
+        self._backends = backends
         return newly_answering
 
 

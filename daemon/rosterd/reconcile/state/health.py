@@ -1,4 +1,4 @@
-"""Follows from pass to pass which servers and services are up. Pure.
+"""Tracks from pass to pass which servers and services are up. Pure.
 
 HAProxy's checks decide what is up. An outage needs events of its own, since no member changes while clients get errors.
 
@@ -109,11 +109,11 @@ class CheckDetails:
         return 'set check.path, or check.type = "connect"'
 
     def why_down(self, service: str, server: RunningServer, port: int | None = None) -> str:
-        """`port` is that of the application, which is named if no connection was made."""
+        """Return why a server is down. `port` is that of the application, which is named if no connection was made."""
         failure = server.check_failure
         request = self.facts[service].check.label if service in self.facts else TCP_CHECK
-        if asked := _why_asked_out(server):
-            return asked
+        if reason := _why_taken_out(server):
+            return reason
         if not failure and (instead := self.instead_of_check(service, server.name)):
             return f"down without a check of its own: {instead}"
         if server.rising and not failure:
@@ -136,7 +136,7 @@ class CheckDetails:
         return f"health check failed: {request}: {failure}{offer}"
 
 
-def _why_asked_out(server: RunningServer) -> str:
+def _why_taken_out(server: RunningServer) -> str:
     """Return what has taken a server out on purpose; empty if nothing has."""
     if server.out_by_agent is not AdminState.READY:
         return f"its agent says {server.out_by_agent.value}"
@@ -158,9 +158,10 @@ class HealthHistory:
         """The service that takes the requests of another one without a server; the owner keeps it current."""
         self._seen_stand_ins: Mapping[str, str] = {}
         self._seen: Mapping[str, Mapping[str, RunningServer]] = {}
+        """With the two fields below, the input of the last update: only what differs from it is visited."""
         self._wanted: Mapping[str, Backend] = {}
         self._backends: tuple[Backend, ...] = ()
-        self._open: dict[str, frozenset[str]] = {}
+        self._in_trial: dict[str, frozenset[str]] = {}
         """The servers of each service that have changed while their checks were tried."""
 
     def update_from(
@@ -171,33 +172,41 @@ class HealthHistory:
         tried: Mapping[str, frozenset[str]] = NOTHING_TRIED,
         details: CheckDetails = NO_DETAILS,
     ) -> tuple[ServiceHealthChange, ...]:
-        """Return what has changed since the last call; `tried` are the servers in a panic mode trial."""
+        """Update the health from a poll, and return what has changed. `tried` are the servers in a panic mode trial."""
         seen = running.backends
         paired = {*self.stand_ins, *self._seen_stand_ins}
-        is_same = not self._open and seen is self._seen and self.stand_ins == self._seen_stand_ins
+        is_same = not self._in_trial and seen is self._seen and self.stand_ins == self._seen_stand_ins
         self._seen_stand_ins = self.stand_ins
         wanted = self._wanted if backends is self._backends else {backend.service: backend for backend in backends}
         edited = changed_keys(self._wanted, wanted)
         if is_same and not edited:
             return ()
-        left = [name for name in edited if name not in wanted]
-        services, changes = dict(self.services), list[ServiceHealthChange]()
-        for name in filter(edited.union(changed_keys(self._seen, seen), self._open, paired).__contains__, wanted):
-            backend, here, was = wanted[name], seen.get(name, NOTHING), services.get(name)
-            names = self._changed_in(backend, here, tried.get(name, frozenset()))
-            went = tuple(self._take(name, sorted(names), backend.by_name, here, now, details))
-            is_now = _of_service(backend, here, seen.get(self.stand_ins.get(name, ""), NOTHING), was, now)
-            changes += self._reported(backend, went, was, is_now, now)
-            if is_now is None:
+        removed = [name for name in edited if name not in wanted]
+        to_visit = edited.union(changed_keys(self._seen, seen), self._in_trial, paired)
+        services = dict(self.services)
+        changes: list[ServiceHealthChange] = []
+        for name in filter(to_visit.__contains__, wanted):  # in the order of the backends
+            backend = wanted[name]
+            servers = seen.get(name, NOTHING)
+            of_stand_in = seen.get(self.stand_ins.get(name, ""), NOTHING)
+            changed = self._changed_in(backend, servers, tried.get(name, frozenset()))
+            server_changes = tuple(self._update_servers(name, sorted(changed), backend.by_name, servers, now, details))
+            before = services.get(name)
+            after = _service_health(backend, servers, of_stand_in, before, now)
+            changes += self._service_change(backend, server_changes, before, after, now)
+            if after is None:
                 services.pop(name, None)
             else:
-                services[name] = is_now
-        for name in left:
+                services[name] = after
+        for name in removed:
             services.pop(name, None)
-        if gone := [(name, server) for name in left for server in self._wanted[name].by_name]:
+        if gone := [(name, server) for name in removed for server in self._wanted[name].by_name]:
             self.servers = with_changes(self.servers, {}, gone)
-        self._open = {name: servers for name, servers in self._open.items() if name in wanted}
-        self.services, self._seen, self._wanted, self._backends = services, seen, wanted, backends
+        self._in_trial = {name: servers for name, servers in self._in_trial.items() if name in wanted}
+        self.services = services
+        self._seen = seen
+        self._wanted = wanted
+        self._backends = backends
         return tuple(changes)
 
     def _changed_in(self, backend: Backend, seen: Mapping[str, RunningServer], tried: frozenset[str]) -> frozenset[str]:
@@ -205,26 +214,28 @@ class HealthHistory:
         name = backend.service
         before = self._wanted[name].by_name if name in self._wanted else {}
         names = changed_keys(before, backend.by_name) | changed_keys(self._seen.get(name, {}), seen)
-        names |= self._open.pop(name, frozenset())
-        if is_open := names & tried:
-            self._open[name] = is_open
-        return names - is_open
+        names |= self._in_trial.pop(name, frozenset())
+        if in_trial := names & tried:
+            self._in_trial[name] = in_trial
+        return names - in_trial
 
-    def _reported(
+    def _service_change(
         self,
         backend: Backend,
         servers: tuple[ServerHealthChange, ...],
-        was: Health | None,
-        is_now: Health | None,
+        before: Health | None,
+        after: Health | None,
         now: float,
     ) -> Iterator[ServiceHealthChange]:
-        turned = is_now if is_now is not None and _has_turned(was, is_now) else None
+        """Yield the change of a service, if it or any of its servers has come up or gone down."""
+        turned = after if after is not None and _has_turned(before, after) else None
         if servers or turned:
-            name, lasted_s = backend.service, now - was.since if turned and was else None
+            name = backend.service
+            lasted_s = now - before.since if turned and before else None
             up = sum((name, each) in self.servers and self.servers[name, each].is_up for each in backend.by_name)
             yield ServiceHealthChange(name, servers, up, len(backend.servers), turned, lasted_s)
 
-    def _take(
+    def _update_servers(
         self,
         service: str,
         names: Iterable[str],
@@ -233,10 +244,13 @@ class HealthHistory:
         now: float,
         details: CheckDetails,
     ) -> Iterator[ServerHealthChange]:
-        known, gone = dict[ServerKey, Health](), []
+        """Record the health of these servers, and yield those that have come up or gone down."""
+        known: dict[ServerKey, Health] = {}
+        gone = []
         for name in names:
-            key, last = (service, name), self.servers.get((service, name))
-            health = _health(wanted.get(name), seen.get(name), last, now)
+            key = service, name
+            last = self.servers.get(key)
+            health = _server_health(wanted.get(name), seen.get(name), last, now)
             if health is None:
                 gone.append(key)
                 continue
@@ -271,7 +285,9 @@ def _has_turned(before: Health | None, after: Health) -> bool:
     return not after.is_up if before is None else before.is_up is not after.is_up
 
 
-def _health(wanted: Server | None, running: RunningServer | None, last: Health | None, now: float) -> Health | None:
+def _server_health(
+    wanted: Server | None, running: RunningServer | None, last: Health | None, now: float
+) -> Health | None:
     """Return the health of a server that should get traffic; None for another one, and before its first check."""
     if wanted is None or wanted.state is not AdminState.READY or wanted.weight == 0:
         return None
@@ -282,18 +298,19 @@ def _health(wanted: Server | None, running: RunningServer | None, last: Health |
     return None if last is None and running.may_return else Health(running.up, now)
 
 
-def _of_service(
+def _service_health(
     backend: Backend,
     seen: Mapping[str, RunningServer],
-    beside: Mapping[str, RunningServer],
+    of_stand_in: Mapping[str, RunningServer],
     before: Health | None,
     now: float,
 ) -> Health | None:
-    is_up = any(server.serves for servers in (seen, beside) for server in servers.values())
+    """Return the health of a service; None while one that was never up may still come up."""
+    is_up = any(server.serves for servers in (seen, of_stand_in) for server in servers.values())
     if before is not None:
         return before if before.is_up is is_up else Health(is_up, now)
-    is_open = not backend.servers or any(_may_still_serve(wanted, seen.get(wanted.name)) for wanted in backend.servers)
-    return Health(is_up, now) if is_up or not is_open else None
+    is_pending = not backend.servers or any(_may_still_serve(each, seen.get(each.name)) for each in backend.servers)
+    return Health(is_up, now) if is_up or not is_pending else None
 
 
 def _may_still_serve(wanted: Server, running: RunningServer | None) -> bool:

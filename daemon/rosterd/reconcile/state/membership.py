@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 from rosterd.escaping import shown_name
 from rosterd.members.flap_damping import DampedMembers, DampingLimits, Penalties, Service, updated_penalties
@@ -22,8 +23,15 @@ from rosterd.model import (
 from rosterd.model.layered import between_common_ends, changed_keys, plain
 
 
+class _Comparison(NamedTuple):
+    """A reply with the records in which it differs from the last one; None if all have to be visited."""
+
+    snapshot: Snapshot
+    records: Sequence[MemberRecord] | None
+
+
 class Membership:
-    """The member table, and the penalties of flapping members. Written by `Decider`."""
+    """The member table, and the penalties of flapping members. Written by the stage `decide`."""
 
     def __init__(self, template_servers: Iterable[ServerKey] = ()) -> None:
         self.table = EMPTY
@@ -32,22 +40,26 @@ class Membership:
         """Static servers: the template defines them, and the loop neither adds nor removes them."""
         self.own_weights: frozenset[str] = frozenset()
         """The services in which each balancer has weights of its own."""
-        self._taken: Snapshot | None = None
-        self._compared: tuple[Snapshot, Sequence[MemberRecord] | None] | None = None
-        """A reply that is about to be taken, with the records in which it differs from the last one."""
+        self._applied: Snapshot | None = None
+        """The reply that the table was last updated from."""
+        self._compared: _Comparison | None = None
+        """Kept between `count_records_to_visit` and `advance`, so that a reply is compared only once."""
         self._damped = DampedMembers()
-        self._rules: tuple[Iterable[TaggedService], TagRules] = (), NO_RULES
-        self._balancers = self._searched = EMPTY
+        self._rules = NO_RULES
+        self._rules_source: Iterable[TaggedService] = ()
+        """The services from which the rules were made."""
+        self._balancers = self._searched_for_balancers = EMPTY
 
     @property
     def balancers(self) -> Table:
         """The table of the balancers alone. Every pass needs it, so only changed members are visited."""
         entries, known = self.table.entries, self._balancers.entries
-        changed = changed_keys(self._searched.entries, entries)
+        changed = changed_keys(self._searched_for_balancers.entries, entries)
         found = {name: entries[name] for name in changed if name in entries and _is_balancer(entries[name])}
         if found or not changed.isdisjoint(known):
-            self._balancers = replace(EMPTY, entries={name: known[name] for name in known.keys() - changed} | found)
-        self._searched = self.table
+            unchanged = {name: known[name] for name in known.keys() - changed}
+            self._balancers = replace(EMPTY, entries=unchanged | found)
+        self._searched_for_balancers = self.table
         return self._balancers
 
     def own_address(self, snapshot: Snapshot | None) -> Address | None:
@@ -70,7 +82,7 @@ class Membership:
     def count_records_to_visit(self, snapshot: Snapshot | None, services: Iterable[TaggedService]) -> int:
         """Return how many records `advance` has to visit."""
         is_same_validation = self._rules_of(services) == self.table.rules
-        if snapshot is None or (snapshot is self._taken and is_same_validation):
+        if snapshot is None or (snapshot is self._applied and is_same_validation):
             return 0
         records = self._changed_records(snapshot) if is_same_validation else None
         return len(snapshot.records if records is None else records)
@@ -86,24 +98,27 @@ class Membership:
     ) -> tuple[Change, ...]:
         """Update the table from the agent's newest reply; returns the changes.
 
-        A reply that was taken before changes nothing, except that a member that is `unseen` and no longer `served` is
-        forgotten, and that other service names or `services.tags` have the members validated again.
+        A reply that was applied before changes nothing, with two exceptions: a member that is `unseen` and no longer
+        `served` is forgotten, and other service names or `services.tags` have the members validated again.
         """
         rules = self._rules_of(services)
-        is_old = snapshot is self._taken and rules == self.table.rules
-        if snapshot is None or (is_old and not self._forgets(served)):
+        is_old = snapshot is self._applied and rules == self.table.rules
+        if snapshot is None or (is_old and not self._has_member_to_forget(served)):
             return ()
-        before, some = self.table, self._changed_records(snapshot)
-        following = None
-        if some is not None and rules.tagged == before.rules.tagged:
-            named = () if rules == before.rules else filter(may_have_service_tags, snapshot.records)
-            following = advance_incrementally(
-                before, {each.name: each for each in (*some, *named)}.values(), now, served=served, rules=rules
-            )
-        table, changes = following or advance(before, snapshot.records, now, served=served, services=services)
+        before = self.table
+        changed = self._changed_records(snapshot)
+        partial_result = None
+        if changed is not None and rules.tagged == before.rules.tagged:
+            # With thousands of members, visit only the changed ones, and those that other service names may affect.
+            affected = () if rules == before.rules else filter(may_have_service_tags, snapshot.records)
+            records = {each.name: each for each in (*changed, *affected)}
+            partial_result = advance_incrementally(before, records.values(), now, served=served, rules=rules)
+        table, changes = partial_result or advance(before, snapshot.records, now, served=served, services=services)
         self.penalties = updated_penalties(self.penalties, before, table, served, limits, now, services=services)
-        # Last: after an error before this line, the next pass takes the reply again.
-        self.table, self._taken, self._compared = table, snapshot, None
+        # Last: after an error before this line, the next pass applies the reply again.
+        self.table = table
+        self._applied = snapshot
+        self._compared = None
         return changes
 
     def damped_until(self, limits: DampingLimits, now: float) -> Mapping[str, float]:
@@ -127,26 +142,28 @@ class Membership:
         self.own_weights = services
 
     def _rules_of(self, services: Iterable[TaggedService]) -> TagRules:
-        if services is not self._rules[0]:
-            self._rules = services, TagRules.of(services)
-        return self._rules[1]
+        if services is not self._rules_source:
+            self._rules = TagRules.of(services)
+            self._rules_source = services
+        return self._rules
 
-    def _forgets(self, served: Container[str]) -> bool:
+    def _has_member_to_forget(self, served: Container[str]) -> bool:
         table = self.table
         return any(table.entries[name].status is Status.UNSEEN and name not in served for name in table.unlisted)
 
     def _changed_records(self, snapshot: Snapshot) -> Sequence[MemberRecord] | None:
         """Return the records that may differ from those of the last reply; None if a member is not there any more."""
-        if self._compared is None or self._compared[0] is not snapshot:
-            self._compared = snapshot, self._records_since_last(snapshot)
-        return self._compared[1]
+        if self._compared is None or self._compared.snapshot is not snapshot:
+            self._compared = _Comparison(snapshot, self._records_since_last(snapshot))
+        return self._compared.records
 
     def _records_since_last(self, snapshot: Snapshot) -> Sequence[MemberRecord] | None:
-        if self._taken is None:
+        if self._applied is None:
             return None
-        before, after = between_common_ends(self._taken.records, snapshot.records)
+        before, after = between_common_ends(self._applied.records, snapshot.records)
         records = snapshot.records[after]
-        gone = {each.name for each in self._taken.records[before]}.difference(each.name for each in records)
+        old_names = {each.name for each in self._applied.records[before]}
+        gone = old_names.difference(each.name for each in records)
         return None if gone else records
 
 

@@ -23,10 +23,11 @@ class Reachability:
     def record_response(self, now: float) -> None:
         self.has_answered = True
         if self.error:
-            self.since, self.error = now, ""
+            self.since = now
+            self.error = ""
 
     def record_failure(self, now: float, error: str) -> bool:
-        """Note a failure, and return whether the error is new."""
+        """Return whether the error is a new one."""
         is_news = self.error != error
         if not self.error:
             self.since = now
