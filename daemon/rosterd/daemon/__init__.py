@@ -42,6 +42,8 @@ from rosterd.daemon.wiring import (
 )
 from rosterd.proxy.runtime_relay import RuntimeRelay
 from rosterd.proxy.socket import HAProxySocket
+from rosterd.reconcile.apply.old_workers import OldWorkers
+from rosterd.reconcile.assembly import Dependencies
 from rosterd.recording.recorder import DiskRing, FlightRecorder
 from rosterd.serf.rpc import ask_balancers
 from rosterd.serf.rules_query import read_lists
@@ -90,51 +92,97 @@ class _Process:
     writer: LogWriter
 
 
+@dataclass(frozen=True, slots=True)
+class _Daemon:
+    """The parts that are built before the state directory is locked."""
+
+    deps: Dependencies
+    control: Control
+    watcher: Watcher
+    flight_recorder: FlightRecorder
+    old_workers: OldWorkers
+
+
 async def _run(settings_file: Path | None, first: FirstSettings, process: _Process, renderer: Renderer) -> None:
     """Build the daemon, and run its tasks until a signal or the end of one of them stops it."""
-    settings, watcher = first.newest, Watcher()
-    flight_recorder = FlightRecorder(DiskRing(settings.proxy.state_dir), lambda: datetime.now(UTC))
-    edits = await build_edits(settings_file, first, renderer, watcher.follow)
-    deps = build_dependencies(settings, edits, renderer, process.id, flight_recorder.note)
-    control = build_control(deps)
+    settings = first.newest
+    daemon = await _build(settings_file, first, process, renderer)
+    deps = daemon.deps
+    control = daemon.control
     loop = control.loop
     metrics = deps.journal.metrics
-    old_workers = build_old_workers(settings.proxy, loop, metrics)
     stop = asyncio.Event()
     async with contextlib.AsyncExitStack() as stack:
         stack.enter_context(handling_signals(stop, loop.commands))
-        readers = on_demand(settings.proxy, lambda: old_workers.since, stack)
+        readers = on_demand(settings.proxy, lambda: daemon.old_workers.since, stack)
         sources = _data_sources(settings.serf, control, process.history, metrics, readers)
+
+        # A taken address or state directory ends the daemon here.
         admin = await stack.enter_async_context(admin_interface(settings.admin))
         await lock_state_dir(settings.proxy.state_dir, stack, stop)
         deps.installer.recover()  # no other daemon runs, so files left beside it do not belong to one
-        stack.enter_context(watcher.watching(edits.note))
-        edits.look_again()  # the first pass reports a broken template, even if the last good one is used
+
+        _watch_edits(daemon, stack)
         _keep_pauses_short(process.selector, metrics, stack)
         _log_start(settings_file, settings)
+
         addresses = LocalAddresses(loop.agent_listener.addresses_read)
         addresses.look()
         listener, list_parts = member_listener(settings, loop.agent_listener, deps.writers)
         restore_and_keep(loop.manual, ManualStatesFile(settings.proxy.state_dir, deps.writers))
+
+        # These start again after a bug in them. The end of one of the other tasks stops the daemon.
         parts: tuple[Part, ...] = (
             *list_parts,
             *serf_parts(settings, control, deps.writers),
             *_runtime_relay(settings.proxy),
             addresses.run,
-            *control.watchers,
-            _traffic_recorder(settings.proxy, sources).run,
-            partial(control.notifications.run, sources.problems),
-            deps.writers.run,
-            flight_recorder.run,
-            old_workers.run,
-            partial(report_dropped, process.writer, metrics.log_lines_dropped),
-            partial(report_omitted, process.limit, metrics.log_events_omitted),
+            *_background_parts(daemon, settings.proxy, sources),
+            *_log_loss_reports(process, metrics),
         )
-        alive = notify_alive(deps.notifier, loop.runner)
+        members = subscription(settings.serf, listener).run()
+        watchdog = notify_alive(deps.notifier, loop.runner)
         admin_server = admin.run(sources, control.is_haproxy_configured)
-        tasks = [subscription(settings.serf, listener).run(), alive, admin_server, *map(kept_running, parts)]
+        tasks = [members, watchdog, admin_server, *map(kept_running, parts)]
         await run_until_stopped(loop.runner, tasks, deps.writers, stop)
         log.info("daemon.stopped")
+
+
+async def _build(settings_file: Path | None, first: FirstSettings, process: _Process, renderer: Renderer) -> _Daemon:
+    settings = first.newest
+    watcher = Watcher()
+    flight_recorder = FlightRecorder(DiskRing(settings.proxy.state_dir), lambda: datetime.now(UTC))
+    edits = await build_edits(settings_file, first, renderer, watcher.follow)
+    deps = build_dependencies(settings, edits, renderer, process.id, flight_recorder.note)
+    control = build_control(deps)
+    old_workers = build_old_workers(settings.proxy, control.loop, deps.journal.metrics)
+    return _Daemon(deps, control, watcher, flight_recorder, old_workers)
+
+
+def _watch_edits(daemon: _Daemon, stack: contextlib.AsyncExitStack) -> None:
+    edits = daemon.deps.edits
+    stack.enter_context(daemon.watcher.watching(edits.note))
+    edits.look_again()  # the first pass reports a broken template, even if the last good one is used
+
+
+def _background_parts(daemon: _Daemon, proxy: ProxySettings, sources: DataSources) -> tuple[Part, ...]:
+    """Return the parts that watch, record and store beside the loop."""
+    return (
+        *daemon.control.watchers,
+        _traffic_recorder(proxy, sources).run,
+        partial(daemon.control.notifications.run, sources.problems),
+        daemon.deps.writers.run,
+        daemon.flight_recorder.run,
+        daemon.old_workers.run,
+    )
+
+
+def _log_loss_reports(process: _Process, metrics: Metrics) -> tuple[Part, ...]:
+    """Return the parts that report dropped log lines and omitted events."""
+    return (
+        partial(report_dropped, process.writer, metrics.log_lines_dropped),
+        partial(report_omitted, process.limit, metrics.log_events_omitted),
+    )
 
 
 def _data_sources(

@@ -61,7 +61,8 @@ class AdminInterface:
 @contextlib.asynccontextmanager
 async def admin_interface(admin: AdminSettings) -> AsyncIterator[AdminInterface]:
     """Listen at the admin address until the context exits. Raises AdminAddressTaken or SettingsError."""
-    limits, certificate = _connection_limits(), certificate_of(admin)
+    limits = _connection_limits()
+    certificate = certificate_of(admin)
     async with contextlib.AsyncExitStack() as stack:
         sockets = await stack.enter_async_context(listening(admin.listen, admin.socket_group))
         yield AdminInterface(admin, sockets, limits, certificate, stack)
@@ -69,7 +70,8 @@ async def admin_interface(admin: AdminSettings) -> AsyncIterator[AdminInterface]
 
 def _connection_limits() -> ConnectionLimits:
     """Return the limits, with as many connections as the process's descriptors allow."""
-    limits = limits_within(descriptors := raise_limit(WANTED_DESCRIPTORS))
+    descriptors = raise_limit(WANTED_DESCRIPTORS)
+    limits = limits_within(descriptors)
     if limits.max_connections < MAX_CONNECTIONS:
         log.warning(
             "visitors.limited",

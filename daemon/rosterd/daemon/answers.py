@@ -38,7 +38,8 @@ class StateAnswers:
 
     async def services_of_host(self, payload: bytes) -> bytes:
         services = self.rollout.last_good_or_candidate.table.services
-        return host_query.response_of({each.name: (*each.hosts, *each.redirect_from) for each in services}, payload)
+        hosts = {each.name: (*each.hosts, *each.redirect_from) for each in services}
+        return host_query.response_of(hosts, payload)
 
 
 @dataclass(frozen=True, kw_only=True)

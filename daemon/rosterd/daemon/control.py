@@ -45,7 +45,7 @@ class Control:
 
     @property
     def watchers(self) -> tuple[Part, ...]:
-        """The tasks that run beside the loop, and follow its inputs. Each runs until it is cancelled."""
+        """The tasks that run beside the loop, and watch its inputs. Each runs until it is cancelled."""
         return (
             *self.loop.watchers,
             partial(self.certificates.keeper.run, partial(self.loop.wakeup.wake, "file")),
@@ -66,86 +66,124 @@ class Control:
 
     def report(self) -> Report:
         """Return the present state as one value."""
+        report = self._report_of_loop()
+        report = self._with_agent_findings(report)
+        report = self._with_services(report)
+        return self._with_features(report)
+
+    def _report_of_loop(self) -> Report:
+        """Return the state of the loop, stage by stage, and the other fields that every report has."""
         loop = self.loop
         agent = loop.agent
         haproxy = loop.haproxy
         decisions = loop.decisions
         revision = loop.rollout.last_good_or_candidate
-        settings = revision.settings
         away = loop.manual.away
         contents = decisions.contents
+        # A first passing check causes no decision, so the last one's input may lack it.
+        view = replace(decisions.outcome.view, answered=haproxy.answered) if decisions.outcome else None
         return Report(
             version=__version__,
             pid=os.getpid(),
             now=self.clock(),
+            time_of_day=self.certificates.keeper.time_of_day(),
             started_at=loop.startup.began_at,
             complete=loop.startup.is_complete,
-            table=loop.membership.table,
-            decision=decisions.decision,
-            # A first passing check causes no decision, so the last one's input may lack it.
-            view=replace(decisions.outcome.view, answered=haproxy.answered) if decisions.outcome else None,
-            weights=loop.weighting.weights,
-            planned=loop.planner.planned,
-            template_servers=loop.membership.template_servers,
-            refused=loop.runtime_updater.refused_by(haproxy.running.pid) if haproxy.running else {},
-            desired=without_servers(decisions.generation, away),
-            on_disk=without_servers(loop.writer.generation, away),
+            # configured
+            services=revision.table.services,
+            listeners=revision.listeners,
+            limits=revision.settings.policy,
+            keeps_counters=revision.settings.proxy.keep_counters,
+            certificates=self.certificates.keeper.files,
+            revision_error=loop.rollout.error,
+            # observed of the agent
+            agent_since=agent.reachability.since,
+            agent_error=agent.reachability.error,
+            health_score=agent.health_score,
+            encrypted=agent.snapshot.encrypted if agent.snapshot else None,
+            own_address=loop.membership.own_address(agent.snapshot),
+            missing_nodes=agent.missing_nodes,
+            # observed of HAProxy
+            proxy_since=haproxy.reachability.since,
+            proxy_error=haproxy.reachability.error,
             running=haproxy.running,
             runs=without_servers(haproxy.generation, away),
             health=loop.health.servers,
             check_details=loop.health_monitor.details,
-            health_score=agent.health_score,
-            own_address=loop.membership.own_address(agent.snapshot),
-            encrypted=agent.snapshot.encrypted if agent.snapshot else None,
-            host_problems=agent.snapshot.host_problems if agent.snapshot else (),
-            missing_nodes=agent.missing_nodes,
-            manual_notes=loop.manual.of_absent_members,
-            away=away,
-            returned_notes=loop.manual.of_returned_members,
             overloaded=loop.overload.servers,
-            blocked_udp=agent.snapshot.blocked_udp if agent.snapshot else None,
-            full_disks=tuple(map(str, self.disks.full)),
-            pending_restart=self.edits.pending_restart,
-            stale_mounts=self.mounts.stale,
-            paused_containers=self.handover.paused,
-            own_name=shown_name(agent.snapshot.agent) if agent.snapshot and agent.snapshot.agent else "",
-            message_error=self.notifications.error,
-            limits=settings.policy,
-            agent_since=agent.reachability.since,
-            agent_error=agent.reachability.error,
-            proxy_since=haproxy.reachability.since,
-            proxy_error=haproxy.reachability.error,
-            revision_error=loop.rollout.error,
-            action_error=loop.retries.error,
-            config_file_pending=loop.writer.is_write_pending,
-            departed=loop.planner.transitions.departed,
+            # manual states
+            away=away,
+            manual_notes=loop.manual.of_absent_members,
+            returned_notes=loop.manual.of_returned_members,
+            # decided
+            table=loop.membership.table,
             penalties=loop.membership.penalties,
-            services=revision.table.services,
-            facts=revision.facts,
-            in_maintenance=loop.decider.closed_services,
-            service_table=revision.table,
-            rollbacks=self.steering.canaries.rollbacks,
-            deploys=self.steering.deploys.progress(),
-            set_aside=loop.decider.steering.aside,
-            claims=loop.catalog.claims if settings.declared else None,
-            unused_tags=loop.catalog.unused_tags,
-            server_options=contents.options if contents else {},
-            listeners=revision.listeners,
-            checked_by_keepalived=self.keepalived.checked,
-            settings_digest=settings_digest(settings),
-            tls=settings.tls,
-            unrouted=settings.proxy.unrouted,
-            uses_routes=revision.template.uses_routes,
-            keeps_counters=settings.proxy.keep_counters,
-            certificates=self.certificates.keeper.files,
-            watches_all=settings.proxy.watch_all,
-            other_certificates=self.other_certificates.files,
-            acme=self.certificates.acme.schedule(),
-            time_of_day=self.certificates.keeper.time_of_day(),
+            template_servers=loop.membership.template_servers,
+            view=view,
+            decision=decisions.decision,
+            weights=loop.weighting.weights,
             check_interval_factors=decisions.check_interval_factors,
+            desired=without_servers(decisions.generation, away),
+            server_options=contents.options if contents else {},
+            # planned
+            planned=loop.planner.planned,
+            departed=loop.planner.transitions.departed,
+            # applied
+            refused=loop.runtime_updater.refused_by(haproxy.running.pid) if haproxy.running else {},
+            action_error=loop.retries.error,
+            on_disk=without_servers(loop.writer.generation, away),
+            config_file_pending=loop.writer.is_write_pending,
             reloads=loop.reloads.succeeded,
             reloads_failed=loop.reloads.failed,
             last_reload=loop.reloads.last,
             changed_files=loop.file_reloads.changed_files(),
             requested_reloads=loop.file_reloads.requested_reloads(),
+        )
+
+    def _with_agent_findings(self, report: Report) -> Report:
+        """Add what the agent's newest reply says besides the members."""
+        snapshot = self.loop.agent.snapshot
+        if snapshot is None:
+            return report
+        return replace(
+            report,
+            own_name=shown_name(snapshot.agent) if snapshot.agent else "",
+            host_problems=snapshot.host_problems,
+            blocked_udp=snapshot.blocked_udp,
+        )
+
+    def _with_services(self, report: Report) -> Report:
+        """Add the services' sources and routes, and the settings that explain them."""
+        loop = self.loop
+        revision = loop.rollout.last_good_or_candidate
+        settings = revision.settings
+        return replace(
+            report,
+            service_table=revision.table,
+            facts=revision.facts,
+            claims=loop.catalog.claims if settings.declared else None,
+            unused_tags=loop.catalog.unused_tags,
+            in_maintenance=loop.decider.closed_services,
+            uses_routes=revision.template.uses_routes,
+            unrouted=settings.proxy.unrouted,
+            watches_all=settings.proxy.watch_all,
+            tls=settings.tls,
+            settings_digest=settings_digest(settings),
+        )
+
+    def _with_features(self, report: Report) -> Report:
+        """Add the state of what runs beside the loop."""
+        return replace(
+            report,
+            rollbacks=self.steering.canaries.rollbacks,
+            deploys=self.steering.deploys.progress(),
+            set_aside=self.loop.decider.steering.aside,
+            acme=self.certificates.acme.schedule(),
+            other_certificates=self.other_certificates.files,
+            message_error=self.notifications.error,
+            pending_restart=self.edits.pending_restart,
+            full_disks=tuple(map(str, self.disks.full)),
+            stale_mounts=self.mounts.stale,
+            paused_containers=self.handover.paused,
+            checked_by_keepalived=self.keepalived.checked,
         )

@@ -32,13 +32,14 @@ class DiskWatch:
     async def run(self) -> None:
         while True:
             with contextlib.suppress(FilesHang):  # the next write reports that
-                self._take(await self._reader.run(self._find_full))
+                full = await self._reader.run(self._find_full)
+                self._update(full)
             await asyncio.sleep(WHILE_FULL_EVERY_S if self.full else CHECK_EVERY_S)
 
     def _find_full(self) -> tuple[Path, ...]:
         return tuple(filter(disk.is_full, self._folders))
 
-    def _take(self, full: tuple[Path, ...]) -> None:
+    def _update(self, full: tuple[Path, ...]) -> None:
         if full == self.full:
             return
         if set(self.full).difference(full):

@@ -1,4 +1,4 @@
-"""Follows the container from which this one takes over, until it has retired."""
+"""Watches the container from which this one takes over, until it has retired."""
 
 from __future__ import annotations
 

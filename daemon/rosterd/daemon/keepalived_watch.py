@@ -1,4 +1,4 @@
-"""Follows where keepalived checks HAProxy, so that the status can object to an edit that closes that port."""
+"""Reads where keepalived checks HAProxy, so that the status can object to an edit that closes that port."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ READ_EVERY_S: Final = 3.0
 
 
 class KeepalivedWatch:
-    """It polls, since `rosterd init --vip` may create the file and its folder at any time."""
+    """Polls the file, since `rosterd init --vip` may create the file and its folder at any time."""
 
     def __init__(self) -> None:
         self.checked: Endpoint | None = None

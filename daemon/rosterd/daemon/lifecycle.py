@@ -35,14 +35,16 @@ def handling_signals(stop: asyncio.Event, commands: Commands) -> Iterator[None]:
     process even if the loop hangs.
     """
     loop = asyncio.get_running_loop()
-    first_stop_at: list[float] = []
+    first_stop_at: float | None = None
 
     def stop_or_end(number: int, _frame: object) -> None:
+        nonlocal first_stop_at
         now = time.monotonic()
-        if first_stop_at and now >= first_stop_at[0] + SECOND_SIGNAL_AFTER_S:
+        if first_stop_at is None:
+            first_stop_at = now
+        elif now >= first_stop_at + SECOND_SIGNAL_AFTER_S:
             signal.signal(number, signal.SIG_DFL)
             os.kill(os.getpid(), number)
-        first_stop_at.append(now)
         with contextlib.suppress(RuntimeError):  # the loop is closed: the daemon has already stopped
             loop.call_soon_threadsafe(stop.set)
 
@@ -103,7 +105,7 @@ async def run_until_stopped(
         for task in done | ended:
             task.result()
     finally:
-        await _end([*parts, stopped])
+        await _cancel_all([*parts, stopped])
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(writers.retry(), LAST_WRITES_WITHIN_S)
 
@@ -128,7 +130,7 @@ async def notify_alive(notifier: Notifier, runner: Runner) -> None:
         await asyncio.sleep(notifier.alive_every_s)
 
 
-async def _end(tasks: Iterable[asyncio.Task[Any]]) -> None:
+async def _cancel_all(tasks: Iterable[asyncio.Task[Any]]) -> None:
     """Cancel the tasks and wait until they end. A task that misses the deadline is cancelled when the loop closes."""
     tasks = tuple(tasks)
     for task in tasks:

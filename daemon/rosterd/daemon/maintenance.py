@@ -41,7 +41,7 @@ ATTEMPTS: Final = 3
 
 
 class Maintenance:
-    """`close_services` gets the whole list, at the start and after each change."""
+    """Calls `close_services` with the whole list, at the start and after each change."""
 
     def __init__(
         self,
@@ -60,29 +60,35 @@ class Maintenance:
         self._wakeup = wakeup
         self._haproxy = HAProxySocket(settings.proxy.runtime_socket, HAPROXY_WITHIN_S)
         self._file = StoredJson(settings.proxy.state_dir / FILE, _switches_in)
-        self._writer = writers.add(self._file.path, self._write, self._note_file_error)
+        self._writer = writers.add(self._file.path, self._write, self._log_file_error)
         self._switches = self._writer.load(self._file.read, Switches())
         close_services(self._switches.services)
 
     async def answer(self, payload: bytes) -> bytes:
         """Respond to the query. Raises InvalidPayload."""
         asked = message_in(payload)
-        await self._take(asked.switches)
+        await self._merge(asked.switches)
         state = await self._state_of(asked.service) if asked.service else ""
         return payload_of(Message(self._switches, state=state))
 
     async def run(self) -> None:
         """Exchange the list with the other balancers at the start, and whenever one appears."""
         clock = asyncio.get_running_loop().time
-        seen, known = None, frozenset[str]()
+        seen_records = None
+        known = frozenset[str]()
         while True:
-            if (snapshot := self._agent.snapshot) is not None and snapshot.records is not seen:
-                seen, before, known = snapshot.records, known, _other_balancers(snapshot)
-                await self._exchange(known - before)
+            snapshot = self._agent.snapshot
+            if snapshot is not None and snapshot.records is not seen_records:
+                seen_records = snapshot.records
+                balancers = _other_balancers(snapshot)
+                await self._exchange(balancers - known)
+                known = balancers
             await asyncio.sleep(next_time(clock(), LOOK_EVERY_S) - clock())
 
     async def _exchange(self, names: frozenset[str]) -> None:
-        address, key = self._serf.host_port, self._serf.plain_auth_key
+        """Send the list to these balancers, and merge theirs. Those that do not respond are asked again."""
+        address = self._serf.host_port
+        key = self._serf.plain_auth_key
         for _ in range(ATTEMPTS):
             if not names:
                 return
@@ -92,10 +98,12 @@ class Maintenance:
                 names = names.difference(responses)
                 for response in responses.values():
                     with contextlib.suppress(InvalidPayload):
-                        await self._take(message_in(response).switches)
+                        await self._merge(message_in(response).switches)
 
-    async def _take(self, other: Switches) -> None:
-        before, after = self._switches, self._switches.merged(other)
+    async def _merge(self, other: Switches) -> None:
+        """Merge the list of a peer or a command into this one, and apply and store the result if it differs."""
+        before = self._switches
+        after = before.merged(other)
         if after == before or not after.fits:
             return
         self._switches = after
@@ -106,7 +114,7 @@ class Maintenance:
         await self._writer.save(after)
 
     async def _state_of(self, name: str) -> str:
-        """Ask HAProxy itself, so that a command succeeds only when clients see the change."""
+        """Return a service's state by HAProxy's own map, so that a command succeeds only when clients see it."""
         revision = self._rollout.last_good_or_candidate
         if (service := revision.table.by_name.get(name)) is None:
             return query.UNKNOWN
@@ -123,14 +131,16 @@ class Maintenance:
     def _write(self, switches: Switches) -> None:
         self._file.write({"at": switches.version, "services": sorted(switches.services)})
 
-    def _note_file_error(self, error: Exception) -> None:
+    def _log_file_error(self, error: Exception) -> None:
         effect = "after a restart, services are in maintenance only if another balancer says so"
         log.warning("maintenance.backup_failed", error=f"{self._file.path}: {error}", effect=effect)
 
 
 def _switches_in(stored: Any) -> Switches:  # noqa: ANN401  any JSON value
+    """Validate the stored list as that of a query."""
+    payload = json.dumps({**stored, "service": "", "state": ""}).encode()
     try:
-        return message_in(json.dumps({**stored, "service": "", "state": ""}).encode()).switches
+        return message_in(payload).switches
     except InvalidPayload as error:
         raise ValueError(str(error)) from None
 

@@ -37,7 +37,7 @@ _STATES: Final = {each.value: each for each in (AdminState.DRAIN, AdminState.MAI
 class ManualStatesFile:
     def __init__(self, state_dir: Path, writers: StateWriters) -> None:
         self._file = StoredJson(state_dir / FILE, _lasting_in)
-        self._writer = writers.add(self._file.path, self._write, self._log_failure)
+        self._writer = writers.add(self._file.path, self._write, self._log_file_error)
 
     def read(self) -> Lasting:
         return self._writer.load(self._file.read, Lasting({}, {}, {}))
@@ -54,7 +54,7 @@ class ManualStatesFile:
             }
         )
 
-    def _log_failure(self, error: Exception) -> None:
+    def _log_file_error(self, error: Exception) -> None:
         effect = "a member that is away while the daemon restarts returns without its manual state"
         log.warning("manual_states.backup_failed", error=f"{self._file.path}: {error}", effect=effect)
 
@@ -96,6 +96,7 @@ def _name_fields(name: str, stored: StoredState) -> Mapping[str, object]:
 
 def _away_row(service: str, away: AwayLine) -> Mapping[str, object]:
     line = away.line
+    age_s = time.monotonic() - away.since
     return {
         "service": service,
         "server": line.name,
@@ -107,7 +108,7 @@ def _away_row(service: str, away: AwayLine) -> Mapping[str, object]:
         "node_tag": line.node_tag,
         "state": away.state.value,
         "state_in_haproxy": line.state.value,
-        "since": round(time.time() - (time.monotonic() - away.since)),
+        "since": round(time.time() - age_s),
     }
 
 

@@ -17,7 +17,7 @@ CHECK_EVERY_S: Final = 3.0
 
 
 class MountWatch:
-    """It polls, since the kernel sends no event when the source of a mount is deleted or renamed."""
+    """Polls the mounts, since the kernel sends no event when the source of a mount is deleted or renamed."""
 
     def __init__(self, edits: Edits, referenced: FileTracker) -> None:
         self.stale: tuple[mounts.StaleMount, ...] = ()
@@ -25,6 +25,7 @@ class MountWatch:
         self._mounted = mounts.MountedFiles()
         self._reader = FileReader()
         self._last_input: tuple[tuple[Path, ...], bytes] | None = None
+        """The paths and the kernel's table of mounts at the last search."""
 
     async def run(self) -> None:
         while True:
@@ -33,7 +34,8 @@ class MountWatch:
             await pause(CHECK_EVERY_S)
 
     async def _check(self) -> None:
-        paths, table = self._paths(), mounts.TABLE.read_bytes()
+        paths = self._paths()
+        table = mounts.TABLE.read_bytes()
         if self.stale or (paths, table) != self._last_input:
             self.stale = await self._reader.run(partial(self._mounted.stale_among, paths, table))
             self._last_input = paths, table

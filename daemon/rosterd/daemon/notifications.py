@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 POLL_EVERY_S: Final = 1.0
 NAMED_MISSING_WITHIN_S: Final = SHOWN_AFTER_S + 30.0
+"""How long after its failure a member may still be about to be shown as missing."""
 MAX_VERDICT_AGE_S: Final = 120.0
 """A daemon that no longer looks for problems would send no message, so it sends no heartbeat either."""
 

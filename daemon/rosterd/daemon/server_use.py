@@ -51,12 +51,15 @@ class ServerUseAnswers:
             own_workers, outgoing = await self._workers(name, services)
         except ProxyError as error:
             return server_use_query.refusal_of(str(error))
-        workers = [*own_workers, *(worker for each in outgoing for worker in each.workers or ())]
+        outgoing_workers = [worker for each in outgoing for worker in each.workers or ()]
+        workers = [*own_workers, *outgoing_workers]
         report = self.report()
         settings = self.rollout.last_good_or_candidate.settings
         contents = self.decisions.contents
-        use = use_of(report, contents.options if contents else {}, without_further(workers), name, services)
-        use = with_outgoing(with_further(use, workers), outgoing)
+        options = contents.options if contents else {}
+        use = use_of(report, options, without_further(workers), name, services)
+        use = with_further(use, workers)
+        use = with_outgoing(use, outgoing)
         if not use.unhealthy and (failure := await why_pending_check_fails(report, settings, name)):
             use = replace(use, unhealthy=failure, not_back=failure)
         return server_use_query.response_of(use)
@@ -67,7 +70,8 @@ class ServerUseAnswers:
         revision = self.rollout.last_good_or_candidate
         names = server_names(report, name)
         further = FurtherLines(report, names, revision.own_servers)
-        servers = ServersOf(names, frozenset(server for _, server in report.template_servers))
+        static_names = frozenset(server for _, server in report.template_servers)
+        servers = ServersOf(names, static_names)
         outgoing = await read_outgoing(revision.settings.proxy.config_file.parent, servers, services, further)
         return await read_workers(self.master, servers, services, further), outgoing
 
@@ -81,8 +85,9 @@ class ServerUseAnswers:
             busy = {(each.service, each.name): each.sessions for each in worker.servers if each.sessions}
             if servers := busy.keys() - in_traffic:
                 await close_sessions(master, worker, servers)
-                for key in sorted(servers):
-                    log.warning("server.sessions_closed", service=key[0], server=key[1], sessions=busy[key])
+                for service, server in sorted(servers):
+                    sessions = busy[service, server]
+                    log.warning("server.sessions_closed", service=service, server=server, sessions=sessions)
 
 
 def _refusal(report: Report) -> bytes:

@@ -19,7 +19,8 @@ POLL_S = 0.05
 
 async def lock_state_dir(state_dir: Path, stack: AsyncExitStack, stop: asyncio.Event) -> None:
     """Lock the directory until `stack` closes. In a replacement, first wait for the new HAProxy to take over."""
-    give_up_at = time.monotonic() + (OFFER_WITHIN_S if stamp_of(state_dir / OFFER) else 0.0)
+    patience_s = OFFER_WITHIN_S if stamp_of(state_dir / OFFER) else 0.0
+    give_up_at = time.monotonic() + patience_s
     while not _try_lock(state_dir, stack):
         if time.monotonic() >= give_up_at or stop.is_set():
             raise StateDirTaken(

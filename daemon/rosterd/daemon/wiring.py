@@ -83,9 +83,9 @@ from rosterd.telemetry.trace import traces
 
 
 async def build_edits(
-    settings_file: Path | None, first: FirstSettings, renderer: Renderer, follow: Callable[[Iterable[Path]], object]
+    settings_file: Path | None, first: FirstSettings, renderer: Renderer, watch: Callable[[Iterable[Path]], object]
 ) -> Edits:
-    """Read the template, and build the reader of later edits; `follow` is called with the files to watch."""
+    """Read the template, and build the reader of later edits; `watch` is called with the files to watch."""
     settings = with_usable_rule_files(first.newest)  # the first reading of the files reports a bad one
     last_good = with_usable_rule_files(first.last_good) if first.last_good != first.newest else None
     sources = Sources(settings_file, settings.proxy.template_file)
@@ -98,7 +98,7 @@ async def build_edits(
     rollout = await first_rollout(settings, text, renderer, last_good)
     combine = partial(combine_edit, renderer, rollout)
     vet = partial(check_server_lines, renderer)
-    return Edits(rollout, sources, text, follow, combine, time.monotonic, admission.of_edit, vet)
+    return Edits(rollout, sources, text, watch, combine, time.monotonic, admission.of_edit, vet)
 
 
 def build_dependencies(
@@ -110,7 +110,9 @@ def build_dependencies(
     master = Master(socket, proxy.reload_timeout_s, proxy.stderr_file)
     file = ConfigFile(proxy.config_file, proxy.state_dir, proxy.template_file.absolute())
     writers = StateWriters()
-    referenced = FileTracker(Store(proxy.config_file, proxy.state_dir), ReferenceFinder(proxy, master).find, writers)
+    store = Store(proxy.config_file, proxy.state_dir)
+    referenced = FileTracker(store, ReferenceFinder(proxy, master).find, writers)
+    checker = Checker(proxy.binary, proxy.validate_timeout_s)
     return Dependencies(
         edits=edits,
         good_template=GoodTemplate(proxy.state_dir, writers),
@@ -120,7 +122,7 @@ def build_dependencies(
         writers=writers,
         renderer=IncrementalRenderer(renderer),
         runtime=HAProxySocket(proxy.runtime_socket, proxy.socket_timeout_s),
-        installer=Installer(file, Checker(proxy.binary, proxy.validate_timeout_s), master, clock, referenced),
+        installer=Installer(file, checker, master, clock, referenced),
         notifier=Notifier(os.environ, os.getpid(), clock),
         journal=Journal(traces(process_id), Metrics(), clock),
         clock=clock,
@@ -149,7 +151,8 @@ def build_control(deps: Dependencies) -> Control:
     )
 
     def balancers() -> Balancers:
-        return balancers_of(state.membership.table, state.membership.own_address(state.agent.snapshot))
+        own_address = state.membership.own_address(state.agent.snapshot)
+        return balancers_of(state.membership.table, own_address)
 
     def on_disk_freed() -> None:
         loop.verdicts.on_disk_freed()
@@ -207,7 +210,7 @@ def member_listener(
 
 
 def subscription(serf: SerfSettings, listener: SerfListener) -> Subscription:
-    """Return the part that follows the members. It ends if the agent refuses the auth key at the start."""
+    """Return the part that subscribes to the members. It ends if the agent refuses the auth key at the start."""
     return Subscription(
         address=serf.host_port,
         auth_key=serf.plain_auth_key,
