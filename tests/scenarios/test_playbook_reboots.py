@@ -62,6 +62,12 @@ def shut_down(site: Adopted, node: WebNode, *, crashes: bool = False) -> None:
     site.balancer.wait_converged()
 
 
+def only_waits(balancer: Balancer) -> bool:
+    """Return whether the file is written, and the daemon has no command left that it could send now."""
+    status = balancer.daemon.status()
+    return bool(status["file"]["in_sync"] and status["plan"]["waits"] and not status["plan"]["commands"])
+
+
 def is_alive(site: Adopted, name: str) -> bool:
     return site.balancer.daemon.member(name)["status"] == "alive"
 
@@ -165,7 +171,10 @@ def test_drained_server_finishes_its_request_before_its_maintenance(tmp_path, se
             held.request("GET", "/hold")
             balancer.until(lambda: "srv=web1" in balancer.haproxy.ask("show sess"), "the request to arrive")
             module.drain("web1")
-            shut_down(site, one)
+            balancer.leave(one)
+            one.agent.wait()
+            balancer.until(lambda: one.name in site.notes(), "web1 to be away")
+            balancer.until(lambda: only_waits(balancer), "the daemon to wait for the request")
             one.server.release()
             assert held.getresponse().status == 200
         balancer.until(lambda: module.status("web1") == "MAINT", "the maintenance")
