@@ -27,7 +27,7 @@ from rosterd.reconcile.assembly import Dependencies
 from rosterd.reconcile.decide.claims_file import ClaimsFile
 from rosterd.reconcile.decide.guard_file import GuardFile
 from rosterd.reconcile.journal.journal import Journal
-from rosterd.reconcile.observe.poll_schedule import MIN_SERVERS
+from rosterd.reconcile.observe.poll_schedule import MANY_SERVERS
 from rosterd.reconcile.state.outcome import Outcome
 from rosterd.report import Report
 from rosterd.settings import Settings
@@ -155,7 +155,7 @@ class Loop:
     check: ScriptedCheck = field(default_factory=ScriptedCheck)
     renderer: ScriptedRenderer = field(default_factory=ScriptedRenderer)
     environ: Mapping[str, str] = field(default_factory=dict)
-    min_servers: int = MIN_SERVERS
+    min_servers: int = MANY_SERVERS
     """Minimum number of servers for which only the changed lines of a text are rendered, and changed servers read."""
     connect: Connect = by_socket
     metrics: Metrics = field(default_factory=Metrics)
@@ -244,7 +244,7 @@ async def loop_beside_haproxy(
     *,
     addition: str = "",
     environ: Mapping[str, str] | None = None,
-    min_servers: int = MIN_SERVERS,
+    min_servers: int = MANY_SERVERS,
     connect: Connect = by_socket,
 ) -> AsyncIterator[Loop]:
     """Start a fake HAProxy with an empty configuration, and build a loop beside it.

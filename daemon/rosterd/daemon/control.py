@@ -56,8 +56,8 @@ class Control:
             self.mounts.run,
             self.keepalived.run,
             self.handover.run,
-            partial(self.feed.serve, self.steering.canaries),
-            partial(self.feed.serve, self.steering.deploys),
+            partial(self.feed.poll_for, self.steering.canaries),
+            partial(self.feed.poll_for, self.steering.deploys),
         )
 
     def is_haproxy_configured(self) -> bool:

@@ -51,7 +51,7 @@ from rosterd.reconcile.observe.edit_reader import EditReader
 from rosterd.reconcile.observe.health_monitor import HealthMonitor
 from rosterd.reconcile.observe.observer import Observer
 from rosterd.reconcile.observe.overload import Overload
-from rosterd.reconcile.observe.poll_schedule import MIN_SERVERS, PollSchedule
+from rosterd.reconcile.observe.poll_schedule import MANY_SERVERS, PollSchedule
 from rosterd.reconcile.observe.stage import ObserveStage
 from rosterd.reconcile.observe.watches.counter_feed import CounterFeed
 from rosterd.reconcile.observe.watches.zone_watch import RoundTrips
@@ -95,7 +95,7 @@ class Dependencies:
     """The daemon's health check of a server. It also tries TLS where the service has none, as a template may add it."""
     exact_check: OwnCheck = passes_exactly
     """The same with exactly the service's TLS settings, for first checks and connect checks."""
-    min_servers: int = MIN_SERVERS
+    min_servers: int = MANY_SERVERS
     steps: LongSteps = field(default_factory=LongSteps)
 
 

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from rosterd.model import AdminState, Running, RunningServer, SetWeight, Wait
 from rosterd.proxy.runtime_api.worker import MAX_ASKED, PartialQuery
-from rosterd.reconcile.observe.poll_schedule import MAX_EFFECT_POLL_S, MIN_PAUSE_FACTOR, MIN_SERVERS, PollSchedule
+from rosterd.reconcile.observe.poll_schedule import MANY_SERVERS, MAX_EFFECT_POLL_S, MIN_PAUSE_FACTOR, PollSchedule
 
 NOW = 1000.0
 AWAITED = (Wait("nodes", "web-1", "it drains"),)
@@ -29,7 +29,7 @@ def running(servers: int) -> Running:
     return Running("3.0", 1, "x", {"nodes": found}, {})
 
 
-FEW, MANY = running(MIN_SERVERS - 1), running(MIN_SERVERS)
+FEW, MANY = running(MANY_SERVERS - 1), running(MANY_SERVERS)
 
 
 def after_look(took_s: float = 0.0, interval_s: float = 5.0, found: Running | None = MANY) -> PollSchedule:

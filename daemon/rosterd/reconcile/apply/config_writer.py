@@ -200,7 +200,7 @@ class ConfigWriter:
         return is_same
 
     def _changes_services(self, desired: Desired) -> bool:
-        """Return whether services or routes change. `plan` and a restarted daemon learn those from the file."""
+        """Return whether services or routes change. These are written at once, since a new daemon reads them there."""
         installed = self._installed
         if installed is None:
             return False

@@ -62,7 +62,7 @@ class ServerUpdater:
             self.journal.checks_switched(done)
         else:
             self.journal.servers_changed(done, step.waits, running.pid)
-        if done == step.actions and _only_awaits_first_checks(done, after):
+        if done == step.actions and _only_added_unchecked_servers(done, after):
             self.polls.request_for_checks(self.clock())
         else:
             self.polls.expect_effect()
@@ -97,7 +97,7 @@ def _only_awaits_own_checks(step: Runtime | Reload) -> bool:
     return bool(step.waits) and all(wait.what == OWN_CHECK for wait in step.waits)
 
 
-def _only_awaits_first_checks(done: Iterable[Action], running: Running) -> bool:
+def _only_added_unchecked_servers(done: Iterable[Action], running: Running) -> bool:
     """True if all actions added servers that are still unchecked: the next step then depends on a later poll."""
     return all(
         isinstance(action, AddServer)

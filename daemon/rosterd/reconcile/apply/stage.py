@@ -83,8 +83,9 @@ class ApplyStage:
         self.debounced.cancel()
 
     def due_at(self, now: float) -> float | None:
-        """Return when this stage needs the next pass. An overdue write or retry waits for a plan, not for a time."""
+        """Return when this stage needs the next pass."""
         others = self.startup.first_file_at, self.writer.due_at, self.rollout.retry_at
+        # One that is past was not possible in the last pass, and would make the loop spin.
         times = [at for at in others if at is not None and at > now]
         times += (at for at in self.reloader.due_times if at is not None)
         return min(times, default=None)
@@ -117,7 +118,7 @@ class ApplyStage:
     async def _rest(self, planned: Planned, outcome: Outcome) -> None:
         await self._on_converged(planned, outcome)
         await self.writer.write_soon(outcome)
-        if not planned.lines:  # otherwise HAProxy runs without some lines, which are thus unproven
+        if not planned.lines:  # no line of the file differs from what HAProxy runs
             self.writer.keep_as_good(outcome.desired)
 
     async def _send_commands(self, plan: Runtime, planned: Planned, goal: Goal) -> None:
@@ -154,7 +155,7 @@ class ApplyStage:
             return  # a reload has failed to make HAProxy run this configuration, so nothing is proven
         await self.verdicts.prove(outcome)
         if self.startup.complete(self.clock()):
-            table = self.membership.table  # that of the outcome may be an earlier, equal one
+            table = self.membership.table  # the next decision uses this object, not the outcome's equal one
             await self.steps.run(partial(_build_indexes, table, outcome), len(table.entries))
 
 

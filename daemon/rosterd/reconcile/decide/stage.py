@@ -18,7 +18,7 @@ from rosterd.reconcile.decide.member_updater import MemberUpdater
 from rosterd.reconcile.decide.service_updater import ServiceUpdater
 from rosterd.reconcile.features import Certificates, TrafficSteering
 from rosterd.reconcile.manual.states import ManualStates
-from rosterd.reconcile.observe.poll_schedule import MIN_SERVERS, PollSchedule
+from rosterd.reconcile.observe.poll_schedule import MANY_SERVERS, PollSchedule
 from rosterd.reconcile.startup import Startup
 from rosterd.reconcile.state.agent import AgentState
 from rosterd.reconcile.state.decisions import Decisions
@@ -66,7 +66,7 @@ class DecideStage:
         served = self.decisions.served
         away_drains = self.manual.away_drains
         goal = await self._decide(now)
-        if self._ends_away_drain(away_drains) or self._removes_by_maintenance(served):
+        if self._changes_away_drain(away_drains) or self._removes_by_maintenance(served):
             # We are about to put a server into maintenance. That would hide a `disable server` or an `enable server`
             # sent since the last poll, so poll again.
             await self.poll_now()
@@ -118,7 +118,7 @@ class DecideStage:
             await self.members.update(now)  # the tags for a new service count only now
 
     def _update_manual_states(self, now: float) -> None:
-        self.manual.end_outdated()
+        self.manual.update_stored()
         self.decider.serve_again(self.manual.begin_holds(now), now)
         self.manual.remember_absent(now)
 
@@ -145,17 +145,17 @@ class DecideStage:
         self.certificates.want(proven.revision.settings, proven.revision.services, self.services.removed())
         self.record(proven, now)
 
-    def _ends_away_drain(self, before: frozenset[ServerKey]) -> bool:
+    def _changes_away_drain(self, before: frozenset[ServerKey]) -> bool:
         """Return whether a drained server has just gone away or come back, or is away and still finishes requests."""
         return self.manual.away_drains != before or not before.isdisjoint(self.leaving())
 
     def _removes_by_maintenance(self, before: ServersByBackend) -> bool:
-        """Return whether a server of `before` is about to leave by maintenance, where its manual state would last."""
+        """Return whether a server of `before` is about to be put into maintenance, and a manual state would matter."""
         revision = self.rollout.last_good_or_candidate
         served = self.decisions.served
         if served is before or not revision.settings.policy.stable_addresses:
             return False
-        if self.decisions.server_count >= MIN_SERVERS:  # a poll would delay the leave too much
+        if self.decisions.server_count >= MANY_SERVERS:  # a poll would delay the leave too much
             return False
         changed = changed_keys(before, served) & before.keys() & revision.facts.keys()
         shrunk = (service for service in changed if before[service].keys() - served.get(service, {}).keys())

@@ -77,7 +77,7 @@ class Weighting:
         self.zone_watch = ZoneWatch(
             agent=agent, membership=membership, services=services, round_trips=round_trips, clock=clock, changed=wake
         )
-        self.watchers = partial(feed.serve, self.outliers), self.lone_servers.run, self.zone_watch.run
+        self.watchers = partial(feed.poll_for, self.outliers), self.lone_servers.run, self.zone_watch.run
         self._agent, self._membership, self._haproxy = agent, membership, haproxy
         self._logged: Mapping[str, Weights] = {}
         self._cache = _WeightedCache()

@@ -7,14 +7,17 @@
 | shown | a new worker starts without the state | restoring |
 | restoring | the worker shows the state | shown |
 | shown | its member leaves, or its hold ends | away if its line is inert, otherwise stored |
-| away | an hour passes, or another member claims its address | stored |
+| away | its member has been absent for an hour, or another member claims its address | stored |
 | away | `enable server` | enabled: held like the server of a failed member |
 | away, stored | its member returns with the same name and address | restoring |
 | away, stored | its member returns elsewhere, `rosterd forget`, or `ready --local` | without a state |
 
 `worker.py` has the states that are shown or restoring, and `away.py` the servers that are away or enabled. `stored.py`
-has a copy of every state, which outlasts the server and the daemon. Without stable addresses, a state ends with its
-server. In reload mode only maintenance lasts, since no file can express a drain.
+has a copy of every state, which outlasts the server and the daemon. A copy is *pending* while it stands in for HAProxy:
+from the decision that takes its server out until the member is back, and HAProxy shows the state again.
+
+Without stable addresses, a state ends with its server. In reload mode only maintenance lasts, since no file can express
+a drain.
 """
 
 from __future__ import annotations
@@ -152,8 +155,8 @@ class ManualStates:
 
     # --- around a decision, in this order --------------------------------------------------------------------------
 
-    def end_outdated(self) -> None:
-        """End the states that HAProxy, the members or the settings have outdated, and add those of new ports."""
+    def update_stored(self) -> None:
+        """End the stored states that no longer apply, and give a drained or disabled machine's new ports its state."""
         running = self._haproxy.running
         table = self._membership.table
         served = self._decisions.served
@@ -173,7 +176,7 @@ class ManualStates:
 
     def remember_absent(self, now: float) -> None:
         """Remember the lines of the members that are absent with a manual state, and forget all others."""
-        states = _lasting(self.current, self._settings) if self._settings.policy.stable_addresses else {}
+        states = _storable(self.current, self._settings) if self._settings.policy.stable_addresses else {}
         ports = self._rollout.last_good_or_candidate.ports
         self._away.update_from_members(states, self._decisions.served, self._membership.table, ports, now)
 
@@ -187,7 +190,7 @@ class ManualStates:
         running = self._haproxy.running
         settings = proven.revision.settings
         with self.logging_changes():
-            in_haproxy = _lasting(self._worker.all, settings)
+            in_haproxy = _storable(self._worker.all, settings)
             self._stored.update_from_decision(in_haproxy, proven.decision.lines, proven.table, time.time())
             if running is not None:
                 self._stored.record_worker(running.worker, self._worker.shown)
@@ -202,7 +205,7 @@ class ManualStates:
     # --- commands and restarts -------------------------------------------------------------------------------------
 
     def end_stored(self, name: str, services: Collection[str] = ()) -> bool:
-        """End the states of a member or node that HAProxy does not hold. Return whether it had any."""
+        """End the pending states of a member or node; `enable server` ends the others. Return whether it had any."""
         with self.logging_changes():
             return self._stored.end(name, services)
 
@@ -228,7 +231,7 @@ class ManualStates:
         self.on_change()
 
 
-def _lasting(states: Mapping[ServerKey, AdminState], settings: Settings) -> Mapping[ServerKey, AdminState]:
+def _storable(states: Mapping[ServerKey, AdminState], settings: Settings) -> Mapping[ServerKey, AdminState]:
     """Return the states that can outlast their server."""
     is_by_reload = settings.proxy.apply_mode == "reload"
     return {key: state for key, state in states.items() if state is AdminState.MAINT or not is_by_reload}

@@ -63,12 +63,14 @@ class HealthMonitor:
         elif self.overdue.next_poll_s is not None:
             self.polls.request_in_quiet(self.overdue.next_poll_s, running, self.clock())
 
-    async def log_changes(self, now: float) -> None:
+    async def update_and_log(self, now: float) -> None:
+        """Update the history of health from the last poll, and log the servers that have gone up or down."""
         running = self.haproxy.running
         decision = self.decisions.decision
-        newest = self.decisions.outcome
+        newest = self.decisions.outcome  # unlike `decision`, also that of an edit on trial
         if running is None or decision is None:
             return
+        # Panic mode turns the checks of failing servers on for a moment.
         tried = {service: weights.panic_mode.tried for service, weights in self.weights().items()}
         self.history.stand_ins = self.rollout.last_good_or_candidate.stand_ins
         changes = await self.steps.run(

@@ -43,8 +43,8 @@ class Overload:
         """Update the suspects, and return the ids of those whose counters `record_counters` needs now."""
         seen = ((key, _find(running, key)) for key in (*self._suspects, *changed))
         self._suspects = {key: server.id for key, server in seen if server and _times_out(server)}
-        of_worker = self._baselines if running.pid == self._pid else {}
-        self._baselines = {key: count for key, count in of_worker.items() if key in self._suspects}
+        same_worker_baselines = self._baselines if running.pid == self._pid else {}
+        self._baselines = {key: count for key, count in same_worker_baselines.items() if key in self._suspects}
         self._pid = running.pid
         recent = {key: at for key, at in self.servers.items() if now < at + LASTS_S}
         self.servers = {key: at for key, at in recent.items() if not _has_other_fault(_find(running, key))}

@@ -32,7 +32,7 @@ MAX_IDLE_SHARE = 0.01
 MAX_FULL_POLL_S = 5.0
 """Routine full polls take at most this share of the time, but come at least this often."""
 
-MIN_SERVERS = 200
+MANY_SERVERS = 200
 """Below this number a full poll takes a millisecond, so partial ones are not worth it."""
 
 
@@ -43,7 +43,7 @@ class PollSchedule:
     the servers concerned.
     """
 
-    def __init__(self, now: float, min_servers: int = MIN_SERVERS) -> None:
+    def __init__(self, now: float, min_servers: int = MANY_SERVERS) -> None:
         self.due_at = now
         self._full_due_at = now
         self._min_servers = min_servers

@@ -23,7 +23,7 @@ class ObserveStage:
     health: HealthMonitor
     verdicts: Verdicts
     inherit: Callable[[Running, float], Awaitable[None]]
-    """Lets the first decision start from the servers that HAProxy runs."""
+    """Lets the first decision start from the servers that HAProxy runs. Later calls do nothing."""
     clock: Callable[[], float]
 
     async def run(self) -> float:
@@ -34,7 +34,7 @@ class ObserveStage:
             self.verdicts.on_edit()
         now = self.clock()
         self.staleness.log_change(now)
-        await self.health.log_changes(now)
+        await self.health.update_and_log(now)
         return now
 
     async def poll_now(self) -> None:
@@ -62,5 +62,5 @@ class ObserveStage:
             await self.verdicts.on_haproxy_exit()
         if poll.is_back:
             self.verdicts.on_haproxy_back()
-        if running := poll.running or poll.relayed:
+        if running := poll.running or poll.relayed:  # the master relays a poll if the runtime socket is gone
             await self.inherit(running, self.clock())

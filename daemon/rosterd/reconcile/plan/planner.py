@@ -426,7 +426,7 @@ class WorkerState:
     """The first checks that the daemon has begun."""
 
 
-class _LeftByReload(NamedTuple):
+class _RemainingDifferences(NamedTuple):
     """The text that the last reload has loaded, and how the new worker still differed from it."""
 
     text: str = ""
@@ -445,7 +445,7 @@ class Planner:
         """The desired state that HAProxy ran at the last plan. A later difference from the same one is drift."""
         self._running_config = RunningConfig()
         self._members_only = MembersOnly()
-        self._left = _LeftByReload()
+        self._remaining_differences = _RemainingDifferences()
         self._survivors = Survivors()
 
     def knows_config_of(self, running: Running) -> bool:
@@ -526,7 +526,7 @@ class Planner:
         self._running_config = self._running_config.after(done, desired)
 
     def record_reload(self, desired: Desired, pid: int, running: Running | None) -> str:
-        """Record that worker `pid` has loaded the desired configuration; return how it differs, if it does."""
+        """Record that worker `pid` has loaded the desired configuration. Return how it differs; empty if not."""
         self._running_config = config_of(desired, pid)
         if running is None:
             return "it does not answer on its runtime socket"
@@ -534,7 +534,7 @@ class Planner:
         plan = self.planned.plan
         self._survivors.record_reload(plan.reasons if isinstance(plan, Reload) else (), desired)
         left = differences_left(desired, running)
-        self._left = _LeftByReload(desired.text, frozenset(left))
+        self._remaining_differences = _RemainingDifferences(desired.text, frozenset(left))
         details = "; ".join(reason.detail for reason in left[:MAX_DIFFERENCES_SHOWN])
         return f"it still differs: {details}" if left else ""
 
@@ -562,7 +562,8 @@ class Planner:
         )
         goes_back = "back to the last good settings and template" if self._rollout.goes_back else ""
         # `outcome.text` is built on first use, so it is read only if the reload has left something.
-        left = self._left.reasons if self._left.reasons and self._left.text == outcome.text else frozenset()
+        remaining = self._remaining_differences
+        left = remaining.reasons if remaining.reasons and remaining.text == outcome.text else frozenset()
         return PlannerInput(
             desired=outcome.desired,
             running=worker.running,

@@ -1,4 +1,4 @@
-"""Judges each check, write and reload of a configuration. An edit gets its verdict here, and nowhere else.
+"""Judges each check, write and reload of a configuration. Each edit that can be read gets its verdict here.
 
 | what happens | to an edit on trial | to the last good revision |
 |---|---|---|
@@ -8,6 +8,7 @@
 | HAProxy keeps exiting soon after its start | | withdrawn, if it is a new edit |
 
 While an edit is rejected or shelved, the last good revision continues at once. `config/rollout.py` has these states.
+An edit that cannot be read never becomes a revision: `config/edits.py` rejects it.
 """
 
 from __future__ import annotations
@@ -68,7 +69,7 @@ class Verdicts:
         self.last_failure = ""
         """The error of the last attempt; empty if that has succeeded."""
         self._is_config_to_blame = False
-        """Whether HAProxy has refused the last configuration, or has died of it."""
+        """Whether HAProxy has refused the last configuration, has failed to load it, or has died of it."""
         self._fatal_config: str | None = None
         """A text that `haproxy -c` may accept, and from which HAProxy could not start."""
         self._rollout = rollout

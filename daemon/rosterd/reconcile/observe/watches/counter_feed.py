@@ -48,7 +48,7 @@ class CounterFeed:
         present = running.backends.keys() & services if running else ()  # HAProxy refuses a name that it lacks
         return await read_counters(self._socket, present, tables, with_backends=with_backends)
 
-    async def serve(self, subscriber: Subscriber) -> None:
+    async def poll_for(self, subscriber: Subscriber) -> None:
         """Read for a subscriber at its interval, until cancelled."""
         wakeup = self._wakeups.setdefault(subscriber, asyncio.Event())
         took_s = 0.0

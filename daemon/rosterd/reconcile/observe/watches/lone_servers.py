@@ -58,6 +58,6 @@ class LoneServers:
         for service in self.services():
             panic_mode = panic_modes.get(service.name)
             if panic_mode and (name := panic_mode.lone_server):
-                checked = as_checked(service, self.facts()[service.name])
-                found[service.name, name] = _LoneServer(panic_mode.checks.servers[name], checked)
+                check_settings = as_checked(service, self.facts()[service.name])
+                found[service.name, name] = _LoneServer(panic_mode.checks.servers[name], check_settings)
         return found
