@@ -159,11 +159,14 @@ def rename_settings(content: dict[str, Any]) -> tuple[dict[str, str], list[str]]
 
     Returns the old keys that were found, each with its current name, and an error for each that conflicts with it.
     """
-    found, conflicts = {}, []
+    found = {}
+    conflicts = []
     for old, new in SETTINGS.items():
-        (section, old_key), (new_section, new_key) = old.split("."), new.split(".")
+        (section, old_key) = old.split(".")
+        (new_section, new_key) = new.split(".")
         for table in _tables_with(old, content):
-            found[old], value = new, table.pop(old_key)
+            found[old] = new
+            value = table.pop(old_key)
             target = table if new_section == section else content.setdefault(new_section, {})
             if isinstance(target, dict) and target.setdefault(new_key, value) != value:
                 conflicts.append(f"{old} and {new} are one setting with two different values: remove {old}")

@@ -46,7 +46,8 @@ COUNTERS_SUFFIX = ".counters"
 TLS_SUFFIX = ".tls"
 """What the name of the directory of HAProxy's certificates has behind that of the configuration file."""
 
-CERTIFICATES, DEFAULT_CERTIFICATE = "sites", "default.pem"
+CERTIFICATES = "sites"
+DEFAULT_CERTIFICATE = "default.pem"
 """In that directory: the folder of all certificates, and the one for clients that request none of their names."""
 
 ACME_MAP = "acme.map"

@@ -235,7 +235,8 @@ class Report:
         """
         if self.running is None:
             return ()
-        backends, others = self.running.backends, stand_ins(self.services)
+        backends = self.running.backends
+        others = stand_ins(self.services)
         up = {each.name for each in self.services if any(one.serves for one in backends.get(each.name, {}).values())}
         return tuple(
             each.name

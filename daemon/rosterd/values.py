@@ -358,6 +358,7 @@ def bind_endpoints(text: str) -> Iterator[Endpoint]:
             address = ip_address(host)
         except ValueError:
             continue  # HAProxy reports the error
-        first, last = int(match["first"]), int(match["last"] or match["first"])
+        first = int(match["first"])
+        last = int(match["last"] or match["first"])
         for port in range(first, min(last, first + _MAX_PORTS, 65535) + 1):
             yield address, port

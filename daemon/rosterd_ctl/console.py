@@ -30,7 +30,8 @@ def print_message(text: str) -> None:
 @contextlib.contextmanager
 def waiting(activity: str) -> Iterator[None]:
     """Print what is going on, if the block takes long."""
-    ended, began_at = threading.Event(), time.monotonic()
+    ended = threading.Event()
+    began_at = time.monotonic()
 
     def report() -> None:
         pause_s = _FIRST_PROGRESS_S

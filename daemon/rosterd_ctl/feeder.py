@@ -27,7 +27,10 @@ class Feeder:
     def __init__(
         self, source: int, send: Callable[[bytes], None], end: Callable[[], None], abort: Callable[[], None]
     ) -> None:
-        self._source, self._send, self._end, self._abort = source, send, end, abort
+        self._source = source
+        self._send = send
+        self._end = end
+        self._abort = abort
         self._is_typed = os.isatty(source)
         self._read_bytes = 0
         self._read_error: OSError | None = None

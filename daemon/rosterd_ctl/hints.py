@@ -90,7 +90,8 @@ def format_hint(hint: Hint, invocation: Invocation) -> str:
     """Return the line for a shell. A command for the project gets the options of `invocation`."""
     if hint.program != "rosterctl" or not _is_for_chosen_project(hint.arguments):
         return shlex.join([hint.program, *hint.arguments])
-    options, arguments = list(invocation.options), list(hint.arguments)
+    options = list(invocation.options)
+    arguments = list(hint.arguments)
     lacks_deploy_options = arguments[0] in _PLACING_COMMANDS and invocation.command not in _PLACING_COMMANDS
     if lacks_deploy_options:
         # A release needs files and hosts that `exec` or `down` did not get. With fewer, it would do harm.

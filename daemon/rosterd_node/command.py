@@ -125,8 +125,10 @@ def tag(options: argparse.Namespace) -> None:
 
 def add_service(options: argparse.Namespace) -> None:
     """Announce another service of this machine, and wait until it is served. A failure restores the tags."""
-    agent, name = machine.local_agent(), options.service
-    own, ports = agent.own(), options.port
+    agent = machine.local_agent()
+    name = options.service
+    own = agent.own()
+    ports = options.port
     tags = {
         f"service.{name}": "yes",
         f"port.{name}": str(ports[0]),

@@ -125,7 +125,8 @@ def _relay_sockets(taker: socket.socket) -> bool:
             finally:
                 for each in descriptors:
                     os.close(each)
-            is_taken, max_bytes = is_taken or bool(descriptors), _MAX_BYTES
+            is_taken = is_taken or bool(descriptors)
+            max_bytes = _MAX_BYTES
     return is_taken
 
 
@@ -298,7 +299,8 @@ def is_offered() -> None:
 
 def await_ready() -> None:
     """Wait until the daemon is ready, and still is a moment later."""
-    began_at, was_ready = time.monotonic(), False
+    began_at = time.monotonic()
+    was_ready = False
     earlier_exits = _exits()
     while (waited_s := time.monotonic() - began_at) < READY_WITHIN_S:
         if waited_s > SERF_WITHIN_S and not (_run() / "serf.json").exists():

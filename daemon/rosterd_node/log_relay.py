@@ -21,7 +21,9 @@ import stat
 import sys
 
 MAX_PIECE = 4096
-STDIN, STDOUT, STDERR = 0, 1, 2
+STDIN = 0
+STDOUT = 1
+STDERR = 2
 
 
 def start(watched: str = "", mark: str = "") -> None:
@@ -51,7 +53,8 @@ def relay() -> None:
         signal.signal(number, signal.SIG_IGN)
     os.set_blocking(STDOUT, False)
     watched = os.environb.get(b"LOG_RELAY_WATCHED")
-    dropped, rest = 0, b""
+    dropped = 0
+    rest = b""
     while chunk := os.read(STDIN, 65536):
         *lines, rest = (rest + chunk).split(b"\n")
         for line in lines:
@@ -59,7 +62,8 @@ def relay() -> None:
                 _create(os.environ["LOG_RELAY_MARK"])
             dropped = _pass_on(line, dropped)
         if len(rest) >= MAX_PIECE:
-            dropped, rest = _pass_on(rest, dropped), b""
+            dropped = _pass_on(rest, dropped)
+            rest = b""
     if rest:
         dropped = _pass_on(rest, dropped)
     if dropped:

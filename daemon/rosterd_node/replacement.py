@@ -76,7 +76,8 @@ def keeps_servers() -> None:
     """
     given = sys.stdin.buffer.read().decode(errors="replace")
     _, end = json.JSONDecoder().raw_decode(given)
-    members, old_config = given[:end], given[end:]
+    members = given[:end]
+    old_config = given[end:]
     names = alive_nodes(members)
     served = served_backends(old_config, names)
     if not served:

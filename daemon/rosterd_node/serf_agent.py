@@ -222,7 +222,8 @@ def write_private(path: Path, content: object) -> None:
 
 def write_agent_files(run: Path, config: Mapping[str, object], tags: Mapping[str, str]) -> Path:
     """Write the tags and the configuration, and return the path from which Serf reads the latter."""
-    tags_file, config_file = run / "serf-tags.json", run / "serf.json"
+    tags_file = run / "serf-tags.json"
+    config_file = run / "serf.json"
     if not _has_content(tags_file, tags):  # on a full disk, the file that is there still keeps a later drain
         tags_file = _write_or_keep_in_memory(tags_file, tags)
     config_file.unlink(missing_ok=True)  # it has the name of the last agent

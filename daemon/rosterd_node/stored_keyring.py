@@ -62,7 +62,8 @@ def read_start(environ: Mapping[str, str]) -> Start:
 
 def prepare(environ: Mapping[str, str]) -> Path:
     """Bring the stored keyring up to date, and return its path. Raises OSError or ValueError."""
-    keyring, start = Path(environ[VARIABLE]), read_start(environ)
+    keyring = Path(environ[VARIABLE])
+    start = read_start(environ)
     try:
         keys_of(json.dumps(start.keys))
     except ValueError:

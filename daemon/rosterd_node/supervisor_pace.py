@@ -16,11 +16,13 @@ RUNNING = 1
 def install(supervisord: Any) -> object:  # noqa: ANN401  supervisor has no types
     """Shorten the first poll, and those of a shutdown. As an `rpcinterface_factory`, it returns no methods."""
     options = supervisord.options
-    poll, has_polled = options.poller.poll, False
+    poll = options.poller.poll
+    has_polled = False
 
     def paced(timeout_s: float) -> object:
         nonlocal has_polled
-        is_steady, has_polled = has_polled and options.mood >= RUNNING, True
+        is_steady = has_polled and options.mood >= RUNNING
+        has_polled = True
         return poll(timeout_s if is_steady else SHORT_POLL_S)
 
     options.poller.poll = paced

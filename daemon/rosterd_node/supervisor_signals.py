@@ -24,7 +24,8 @@ RUNNING = 20
 def install(supervisord: Any) -> object:  # noqa: ANN401  supervisor has no types
     """Pass both signals on to the daemon. As an `rpcinterface_factory`, it returns no methods."""
     options = supervisord.options
-    next_signal, is_requested = options.get_signal, False
+    next_signal = options.get_signal
+    is_requested = False
 
     def filtered() -> object:
         nonlocal is_requested

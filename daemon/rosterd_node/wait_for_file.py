@@ -26,7 +26,8 @@ def main(arguments: list[str]) -> None:
     if len(arguments) < 2:
         sys.stderr.write("usage: python -m rosterd_node.wait_for_file FILE COMMAND [ARGUMENT …]\n")
         sys.exit(EXIT_USAGE)
-    file, command = Path(arguments[0]), arguments[1:]
+    file = Path(arguments[0])
+    command = arguments[1:]
     program = shutil.which(command[0])
     if program is None:
         sys.stderr.write(f"wait_for_file: there is no program `{command[0]}`; install it or extend PATH\n")

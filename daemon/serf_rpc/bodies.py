@@ -79,7 +79,8 @@ def read_members(input_: Unpacking) -> Partial[Message]:
 
 def _read_member_list(input_: Unpacking, where: str) -> Partial[tuple[Member, ...]]:
     count = yield from input_.open_list(where)
-    seen, members = input_.seen, list[Member]()
+    seen = input_.seen
+    members = list[Member]()
     for raw in input_.raw_items(count):
         if raw is None:
             yield
@@ -92,8 +93,11 @@ def _read_member_list(input_: Unpacking, where: str) -> Partial[tuple[Member, ..
 
 
 def _read_member(item: Map) -> Member:
-    name, address, port = item.get(b"Name"), item.get(b"Addr"), item.get(b"Port")
-    tags, status = item.get(b"Tags"), item.get(b"Status")
+    name = item.get(b"Name")
+    address = item.get(b"Addr")
+    port = item.get(b"Port")
+    tags = item.get(b"Tags")
+    status = item.get(b"Status")
     # Go encodes an empty slice or map that was never made as nil.
     address = b"" if address is None else address
     tags = {} if tags is None else tags
@@ -264,7 +268,8 @@ def read_event(input_: Unpacking) -> Partial[Message]:
     if kind not in {"user", "query"}:
         raise OutOfStep(f"Event of an event is none that there is: {kind[:20]!r}")
     name = text_of(field(fields, b"Name", bytes, where))
-    payload, ltime = _bytes_or_nil(fields, b"Payload", where), field(fields, b"LTime", int, where)
+    payload = _bytes_or_nil(fields, b"Payload", where)
+    ltime = field(fields, b"LTime", int, where)
     if kind == "user":
         return UserEvent(name, payload, field(fields, b"Coalesce", bool, where), ltime)
     return QueryEvent(field(fields, b"ID", int, where), name, payload, ltime)

@@ -152,7 +152,8 @@ class Connection(asyncio.Protocol):
         call = _Call(request, self._loop.create_future(), within)
         self._calls[seq] = call
         if channel is not None:  # before the reply: the first records may come in one piece with it
-            channel.request, channel.within = request, within
+            channel.request = request
+            channel.within = within
             self._channels[seq] = channel
             self._beat_later()
         self._transport.write(data)
@@ -210,11 +211,13 @@ class Connection(asyncio.Protocol):
         for timer in (self._overdue, self._heartbeat):
             if timer is not None:
                 timer.cancel()
-        calls, self._calls = self._calls, {}
+        calls = self._calls
+        self._calls = {}
         for call in calls.values():
             if not call.reply.done():
                 call.reply.set_exception(_again(error))
-        channels, self._channels = self._channels, {}
+        channels = self._channels
+        self._channels = {}
         for channel in channels.values():
             channel.end(error)
 
@@ -240,7 +243,8 @@ class _Channel:
 
     def end(self, error: SerfRpcError | None) -> None:
         """Add nothing more; the reader gets what is unread, and then the error."""
-        self._is_over, self._error = True, error
+        self._is_over = True
+        self._error = error
         self._news.set()
 
     async def next(self) -> Message | None:

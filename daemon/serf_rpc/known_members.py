@@ -59,7 +59,8 @@ class KnownMembers:
 
     def pattern(self) -> str:
         """Return a regular expression of Go for the names of the changed members, which the caller requests now."""
-        self._asked, self._changed = frozenset(self._changed), set()
+        self._asked = frozenset(self._changed)
+        self._changed = set()
         return f"(?:{'|'.join(sorted(name.replace('.', '[.]') for name in self._asked))})"
 
     def forget_changes(self) -> None:

@@ -43,5 +43,6 @@ class ReplyTimes:
 
     def note(self, took: float) -> float:
         """Note what the newest reply took; returns the shorter of the last two times, `MAX_REST_S` at most."""
-        shorter, self._last = min(took, self._last, MAX_REST_S), took
+        shorter = min(took, self._last, MAX_REST_S)
+        self._last = took
         return shorter

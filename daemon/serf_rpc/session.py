@@ -96,7 +96,8 @@ class Session:
         self._stats_read_at = 0.0
         self._members_due = 0.0
         self._rested_at = self._rested_from_some_at = 0.0
-        self._all_took, self._some_took = ReplyTimes(math.inf), ReplyTimes(0.0)
+        self._all_took = ReplyTimes(math.inf)
+        self._some_took = ReplyTimes(0.0)
 
     @property
     def can_wait(self) -> bool:
@@ -238,12 +239,14 @@ class Session:
 
     def _take_stats(self, stats: Stats, now: float) -> None:
         self._step(Signal.STATS_READ)
-        rhythm, sent = self._rhythm, self._sent.pop(Command.STATS)
+        rhythm = self._rhythm
+        sent = self._sent.pop(Command.STATS)
         since_sign = now - self._sign_at
         wait = max(rhythm.poll_interval, since_sign)
         self._stats_due = sent + wait if wait < rhythm.quiet_poll_interval else self._in_quiet(sent)
         self._stats_read_at = now
-        before, self._stats = self._stats, stats
+        before = self._stats
+        self._stats = stats
         if self._state is State.SNAPSHOT:
             self._ask_members(now)
         elif before is not None and stats.mark != before.mark and Command.MEMBERS not in self._sent:

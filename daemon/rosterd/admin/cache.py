@@ -81,8 +81,10 @@ class SingleFlight(Generic[T]):
         try:
             if self._entry is not None and (pause_s := self._entry.next_load_at - self._clock()) > 0:
                 await asyncio.sleep(pause_s)
-            version, began_at = self._version(), self._clock()
-            self._entry, self._entry_version = await self._load(), version
+            version = self._version()
+            began_at = self._clock()
+            self._entry = await self._load()
+            self._entry_version = version
             return self._entry.value, version, began_at
         finally:
             self._loading = None

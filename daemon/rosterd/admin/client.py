@@ -198,7 +198,8 @@ class _PinnedConnection(http.client.HTTPSConnection):
     def __init__(self, listen: str, certificate_file: Path, timeout: float) -> None:
         self._expected = certificate_in(certificate_file)
         context = ssl.create_default_context()
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
         super().__init__(listen, timeout=timeout, context=context)
 
     def connect(self) -> None:

@@ -66,7 +66,8 @@ class MetricsCollector:
         yield from self._now()
 
     def _now(self) -> Iterator[Metric]:
-        overview, report = self.overview, self.overview.report
+        overview = self.overview
+        report = self.overview.report
         version: Values = {(report.version, python_version()): 1}
         yield _gauge(
             "build_info", "Versions of rosterd and of Python; the value is always 1.", version, "version", "python"
@@ -268,7 +269,8 @@ def _up(overview: Overview) -> Values:
 
 
 def _services_up(overview: Overview) -> Values:
-    serving, others = overview.serving, stand_ins(overview.report.services)
+    serving = overview.serving
+    others = stand_ins(overview.report.services)
     return {(name,): bool(number or serving.get(others.get(name, ""))) for name, number in serving.items()}
 
 

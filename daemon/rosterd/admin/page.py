@@ -40,7 +40,9 @@ READ_EVENTS = 500
 MAX_SEARCH = 200
 """Characters of a search; the rest is ignored."""
 
-MAX_SERVICES, MAX_SERVERS, MAX_CHARTED = 30, 300, 10
+MAX_SERVICES = 30
+MAX_SERVERS = 300
+MAX_CHARTED = 10
 """Services on a page, servers of each, and services with charts. They bound the cost; links reach the rest."""
 
 Marks = Mapping[str, tuple[str, str]]
@@ -154,7 +156,8 @@ def _listed(status: schema.Status, search: Search) -> tuple[Sequence[ServiceLine
     if search.service:
         named = (each for each in status["services"] if each["name"] == search.service)
         return [service_lines(each, MAX_SERVERS, search=search) for each in named], 0
-    start, search = search.start, replace(search, start=0)
+    start = search.start
+    search = replace(search, start=0)
     services = first_services(status["services"])
     if search.words:
         services = [each for each in services if search.finds_service(each)]

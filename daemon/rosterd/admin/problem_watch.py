@@ -48,12 +48,14 @@ class ProblemWatch:
         started_by = time.monotonic() + START_WITHIN_S
         while not is_ready() and time.monotonic() < started_by:
             await pause(MIN_PAUSE_S)
-        pause_s, last_cpu_s = MIN_PAUSE_S, 0.0
+        pause_s = MIN_PAUSE_S
+        last_cpu_s = 0.0
         while True:
             await pause(pause_s)
             began = time.thread_time()
             try:
-                self.latest, self.polled_at = await find(), time.monotonic()
+                self.latest = await find()
+                self.polled_at = time.monotonic()
                 self.take(self.latest.problems)
             except Exception:
                 log.exception("part.failed", part="ProblemWatch.run", effect="it looks again")
@@ -83,7 +85,9 @@ def _occasion(problem: Problem) -> tuple[str, str, Severity, str]:
 
 def _log_raised(problem: Problem) -> None:
     kind, subject = problem.key
-    severity, text, remedy = problem.severity.word, problem.text, problem.remedy
+    severity = problem.severity.word
+    text = problem.text
+    remedy = problem.remedy
     if problem.fails_check:
         log.warning("problem.raised", kind=kind, subject=subject, severity=severity, text=text, remedy=remedy)
     else:

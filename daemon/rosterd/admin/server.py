@@ -190,7 +190,8 @@ def application(
 ) -> web.Application:
     """Return the application with all routes; `hosts` are the accepted host names, None accepts any."""
     source = EventSource(sources.history, Sender(limiter), max_streams)
-    shared, throttle = SharedResponses(sources), Throttle(time.monotonic)
+    shared = SharedResponses(sources)
+    throttle = Throttle(time.monotonic)
     app = web.Application(middlewares=[_admission(limiter, hosts)])
     app.on_response_prepare.append(_add_headers)
     app.on_startup.append(shared.start)
@@ -290,9 +291,11 @@ def _explain_routes(sources: DataSources, throttle: Throttle) -> list[web.RouteD
 
     async def as_page(request: web.Request) -> web.Response:
         try:
-            result, mistake = await explained(request, request.query.get("if", "")), ""
+            result = await explained(request, request.query.get("if", ""))
+            mistake = ""
         except SettingsError as error:
-            result, mistake = await explained(request, ""), escaped(str(error))
+            result = await explained(request, "")
+            mistake = escaped(str(error))
         body = await asyncio.to_thread(page.render_explanation, result, mistake)
         return web.Response(body=body, headers=page.PAGE_HEADERS)
 
@@ -337,7 +340,8 @@ def _page_route(sources: DataSources, shared: SharedResponses, throttle: Throttl
         search = page.search_in(request.query)
         if search == wording.EVERYTHING:
             return await sender.respond(request, await shared.page.latest(), page.PAGE_HEADERS)
-        status, events = await shared.status.latest(), sources.history.newest(page.READ_EVENTS)
+        status = await shared.status.latest()
+        events = sources.history.newest(page.READ_EVENTS)
         charted = charts(sources.traffic_history, time.monotonic())
         beside = page.Beside(charted, balancers=shared.balancers.last())
         body = await throttle.run_in_thread(lambda: page.render_now(status, events, beside, search))

@@ -156,7 +156,8 @@ class TrafficReader:
         """
         if len(ids) > MAX_STAT_QUERIES or self._clock() < self._some_again_at:
             return await self._all.latest()
-        began_at, self._some_again_at = self._clock(), float("inf")
+        began_at = self._clock()
+        self._some_again_at = float("inf")
         try:
             return await read_traffic(self._socket, self._clock, ids)
         finally:
@@ -231,7 +232,8 @@ class BalancerView:
     async def _compare_rules(self, states: Mapping[str, BalancerState]) -> None:
         groups = rule_groups(states)
         lists = await self._sources.rule_lists([group[0] for group in groups]) if groups else {}
-        before, self.rule_differences = self.rule_differences, tuple(rule_differences(groups, lists))
+        before = self.rule_differences
+        self.rule_differences = tuple(rule_differences(groups, lists))
         if self.rule_differences and self.rule_differences != before:
             log.warning("balancers.rules_diverged", differences=[each["text"] for each in self.rule_differences])
             self._have_diverged = True

@@ -75,7 +75,8 @@ class StatusTable:
 
     async def frame(self, of_haproxy: OfHAProxy) -> StatusFrame:
         """Return the status of this moment without its servers."""
-        overview, (reading, old_workers) = await self._overviews.latest(), of_haproxy
+        overview = await self._overviews.latest()
+        (reading, old_workers) = of_haproxy
         fields = await _judged_frame(overview, reading, status.page_of(overview), old_workers)
         return StatusFrame(overview, reading, fields)
 
@@ -91,7 +92,8 @@ class StatusTable:
     async def _response(self, overview: Overview, selection: Selection, page: Cut, of_haproxy: OfHAProxy) -> Tagged:
         reading, old_workers = of_haproxy
         frame = await _judged_frame(overview, reading, page, old_workers)
-        published, services = compat.with_old_fields("Status", frame), []
+        published = compat.with_old_fields("Status", frame)
+        services = []
         for service, backend in zip(published["services"], overview.backends, strict=True):
             shown = page.groups[backend.service]
             rows = status.server_rows(overview.report, reading, backend, shown)
@@ -121,7 +123,8 @@ class MemberTable:
     async def page(self, selection: Selection) -> Tagged:
         """Return the selected members. Raises WrongParameter."""
         overview = await self._overviews.latest()
-        report, page = overview.report, members.page_of(overview, selection)
+        report = overview.report
+        page = members.page_of(overview, selection)
         rows = (members.member_row(report.table.entries[name], report) for name in page.groups[""])
         head = {"format": members.FORMAT, "page": members.page_answer(page)}
         body = _with_list(head, "members", await _encoded("Member", rows)).encode()
@@ -133,7 +136,8 @@ class MemberTable:
 
 def _shown_ids(overview: Overview, page: Cut) -> frozenset[int]:
     """Return the ids of the servers that a page shows, those that are being removed and the template's own included."""
-    report, running = overview.report, overview.report.running.backends if overview.report.running else {}
+    report = overview.report
+    running = overview.report.running.backends if overview.report.running else {}
     listed = (backend.by_name[name] for backend in overview.backends for name in page.groups[backend.service])
     others = (running.get(service, {}).get(name) for service, name in (*report.departed, *report.template_servers))
     return frozenset(each.id for each in (*listed, *others) if each is not None)

@@ -29,7 +29,8 @@ def targets_route(latest: Callable[[], Awaitable[Overview]], throttle: Throttle,
     async def get(request: web.Request) -> web.StreamResponse:
         if list(request.query) not in ([], ["service"]) or len(request.query) > 1:
             raise web.HTTPBadRequest(text=f"the only parameter is one service: {request.path}?service=NAME\n")
-        overview, service = await latest(), request.query.get("service")
+        overview = await latest()
+        service = request.query.get("service")
         if reasons := overview.report.not_ready:
             raise web.HTTPServiceUnavailable(text=f"the balancer is not ready: {'; '.join(reasons)}\n")
         known = [backend.service for backend in overview.backends]

@@ -77,10 +77,12 @@ class TrafficHistory:
         has begun to count from zero.
         """
         number = int(now // SLOT_S)
-        before, self._before = self._before, (number, counters)
+        before = self._before
+        self._before = (number, counters)
         if before is None or number != before[0] + 1:
             return
-        known, last = [name for name in servers if name in counters], {} if is_reset else before[1]
+        known = [name for name in servers if name in counters]
+        last = {} if is_reset else before[1]
         self._slots.append(
             (number, {name: slot_between(last.get(name), counters[name], *servers[name]) for name in known})
         )
@@ -99,7 +101,8 @@ class TrafficHistory:
 
     def window(self, now: float) -> Sequence[Mapping[str, Slot]]:
         """Return the slots of the last hour by service, oldest first; a gap is empty."""
-        first, known = _first(now), dict(self._slots)
+        first = _first(now)
+        known = dict(self._slots)
         return [known.get(number, {}) for number in range(first, first + SLOTS)]
 
     def changes(self, now: float) -> tuple[ChangeMark, ...]:
@@ -175,7 +178,9 @@ class TrafficRecorder:
         except ProxyError:
             self.error_watch.note(self.report().services, {}, (), now)
             return
-        report, before, self._before = self.report(), self._before or counters, counters
+        report = self.report()
+        before = self._before or counters
+        self._before = counters
         is_reset = counters.pid != before.pid and not report.keeps_counters
         if counters.pid != before.pid:  # the backup server's counters are never kept
             before = _Counters(before.pid, {} if is_reset else before.services, {})
@@ -183,7 +188,8 @@ class TrafficRecorder:
         servers = {service: (serving, wanted.get(service, 0)) for service, serving in report.serving.items()}
         down = {service for service, (serving, _) in servers.items() if not serving}
         self.history.add(now, counters.services, servers, is_reset=is_reset)
-        slots, waited = _increases(before.services, counters.services), _increases(before.waits, counters.waits)
+        slots = _increases(before.services, counters.services)
+        waited = _increases(before.waits, counters.waits)
         samples = {name: _sample(slot, waited.get(name, _QUIET)) for name, slot in slots.items()}
         self.error_watch.note(report.services, samples, {*down, *report.in_maintenance, *report.rollbacks}, now)
         self.metrics.traffic_read(
@@ -216,7 +222,8 @@ def _increases(before: Mapping[str, ServiceCounters], after: Mapping[str, Servic
 
 def _sample(backend: Slot, waited: Slot) -> Sample:
     """Count each request once: one that waits passes a backend again, and there it meets a server."""
-    requests, errors = backend.requests - waited.requests, backend.server_errors - waited.server_errors
+    requests = backend.requests - waited.requests
+    errors = backend.server_errors - waited.server_errors
     return Sample(max(0, requests), max(0, errors), max(0, backend.client_errors - waited.client_errors))
 
 

@@ -51,7 +51,8 @@ def _row(status: NameStatus, schedule: Schedule) -> schema.AcmeName:
 
 def is_redirected(report: Report, host: str, path: str) -> bool:
     """Return whether the shipped template redirects plain HTTP for this URL to HTTPS."""
-    tls, schedule = report.tls, report.acme
+    tls = report.tls
+    schedule = report.acme
     if schedule is None:
         return tls.is_on and tls.redirect
     return tls.redirect and not _is_challenge(path) and bool(tls.client_ca_file or schedule.is_redirected(host))

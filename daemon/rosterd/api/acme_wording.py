@@ -43,12 +43,15 @@ def with_url_once(reason: str) -> str:
 
 def sentence(row: schema.AcmeName) -> str:
     """Describe one name: first what to do, if that is known."""
-    name, state = row["name"], row["state"]
+    name = row["name"]
+    state = row["state"]
     if state == "file":
         return f"{name} has a certificate in tls.certificates"
     if state == "skipped":
         return f"{name} is not ordered: {row['reason']}"
-    remedy, budget = row.get("remedy", ""), row.get("budget", "")  # a daemon of 0.3.0 has neither
+    # a daemon of 0.3.0 has neither
+    remedy = row.get("remedy", "")
+    budget = row.get("budget", "")
     text = f"{remedy}. It {_standing(row)}" if remedy else f"{name} {_standing(row)}"
     if reason := row["reason"].removeprefix(remedy).removeprefix("; "):
         text += ": " + with_url_once(reason)

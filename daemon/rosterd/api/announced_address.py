@@ -27,7 +27,8 @@ def doubt_about(entry: Entry | None) -> str:
 
 def was_never_reached(report: Report, entry: Entry) -> bool:
     """Return whether the member matches a service, and none of its servers has ever passed a health check."""
-    member, view = entry.subject, report.view
+    member = entry.subject
+    view = report.view
     if not isinstance(member, Member) or view is None or view.answered is None:
         return False
     ports = Ports(report.services)
@@ -38,7 +39,8 @@ def was_never_reached(report: Report, entry: Entry) -> bool:
 
 def with_cause(report: Report, exclusion: Exclusion) -> Exclusion:
     """Return the exclusion, in other words if a wrong address may have caused it."""
-    kind, entry = exclusion.kind, report.table.entry_of(exclusion.name)
+    kind = exclusion.kind
+    entry = report.table.entry_of(exclusion.name)
     if entry is None or entry.subject is None or not (doubt := doubt_about(entry)):
         return exclusion
     if kind is ENDPOINT_CONFLICT:

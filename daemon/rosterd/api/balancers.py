@@ -187,7 +187,8 @@ def _unknown(balancer: _Asked, why: str) -> schema.Difference:
 
 
 def _difference(group: _Group, most: _Group) -> schema.Difference:
-    one, other = group.state, most.state
+    one = group.state
+    other = most.state
     known = (name for name in one.digests.keys() | other.digests.keys() if one.covers(name) and other.covers(name))
     services = sorted(name for name in known if one.digests.get(name) != other.digests.get(name))
     for_s = min(one.serving_for_s, other.serving_for_s)
@@ -218,7 +219,8 @@ def rule_groups(states: Mapping[str, BalancerState]) -> Sequence[Sequence[str]]:
 def rule_differences(groups: Sequence[Sequence[str]], lists: Mapping[str, RuleList]) -> Iterator[schema.RuleDifference]:
     """Yield how each group differs from the first. `lists` has the rules of the first balancer of each group."""
     for group in groups[1:]:
-        one, other = lists.get(group[0], UNKNOWN), lists.get(groups[0][0], UNKNOWN)
+        one = lists.get(group[0], UNKNOWN)
+        other = lists.get(groups[0][0], UNKNOWN)
         known = (name for name in {*one.digests, *other.digests} if one.covers(name) and other.covers(name))
         services = sorted(name for name in known if one.digests.get(name) != other.digests.get(name))
         verb = "differs" if len(group) == 1 else "differ"

@@ -163,7 +163,8 @@ def sentence(event: Json) -> str:
 def changes(events: Iterable[Json], limit: int) -> Sequence[Change]:
     """Return what an operator would call a change, newest first. A problem that lasts is never folded into a deploy."""
     ordered = sorted(events, key=lambda event: str(event.get("time", "")))
-    entries, moods = _entries(ordered), _moods(ordered)
+    entries = _entries(ordered)
+    moods = _moods(ordered)
 
     def change(event: Json) -> Change:
         details = tuple(line for each in entries[id(event)] for line in _details(each))
@@ -194,7 +195,8 @@ def _entries(ordered: Sequence[Json]) -> Mapping[int, Sequence[Json]]:
     entries: dict[int, list[Json]] = {}
     leaving: dict[object, int] = {}
     for event in ordered:
-        name, trace = _singular(str(event.get("event"))), event.get("trace")
+        name = _singular(str(event.get("event")))
+        trace = event.get("trace")
         if name == "server.changed" and trace in causes:
             entries.get(id(causes[trace]), []).append(event)
         elif name not in _BOOKKEEPING and not _only_weights(event):
@@ -213,7 +215,8 @@ def _moods(ordered: Sequence[Json]) -> Mapping[int, Mood]:
     found: dict[int, Mood] = {}
     resolved: set[tuple[str, object]] = set()
     for event in reversed(ordered):
-        name, subjects = _singular(str(event.get("event"))), _subjects(event)
+        name = _singular(str(event.get("event")))
+        subjects = _subjects(event)
         is_resolved = all((name, subject) in resolved for subject in subjects)
         found[id(event)] = Mood.GOOD if is_resolved else mood_of(event)
         ended = _RESOLVES.get(f"member.{event.get('change')}" if name == "members.changed" else name, ())

@@ -69,7 +69,8 @@ class Series:
 
 def deploys_in(candidates: Iterable[Json], events: Sequence[Json]) -> Sequence[Series]:
     """Group the `candidates`, oldest first. All `events` are read for the services of members."""
-    services, found = _services_by_name(events), list[Series]()
+    services = _services_by_name(events)
+    found = list[Series]()
     current: dict[str, Series] = {}
     for event in candidates:
         if event.get("event") == "daemon.ready":  # the members before it were there already

@@ -127,7 +127,8 @@ def stray_states_answer(overview: Overview) -> list[schema.StrayState]:
 
 def unmatched_answer(overview: Overview) -> schema.Unmatched:
     """Return the members that are alive and match no service, without the balancers."""
-    report, names = overview.report, overview.members.get((ALL, UNMATCHED), ())
+    report = overview.report
+    names = overview.members.get((ALL, UNMATCHED), ())
     asked = {"role"} if report.claims is not None else set()
     asked |= {tag for service in report.services for tag in service.match}
     first = (report.table.entries[name].subject for name in names[:MAX_NAMES])

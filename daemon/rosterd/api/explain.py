@@ -96,7 +96,8 @@ def stage_of_unknown(report: Report, name: str) -> Stage:
 
 def stages_of(report: Report, entry: Entry, only: str = "") -> Iterator[Stage]:
     """Yield the stages of a known member, or of `only` one server of its range, as far as they can be evaluated."""
-    is_alive, age_s = entry.status is Status.ALIVE, round(report.now - entry.since)
+    is_alive = entry.status is Status.ALIVE
+    age_s = round(report.now - entry.since)
     text = f"{entry.status.value} for {age_s} s"
     yield _passes("gossip", text) if is_alive else _fails("gossip", text, remedy=_remedy_for_gossip(report, entry))
     if isinstance(entry.subject, Quarantined):
@@ -263,7 +264,8 @@ def _why_no_server(report: Report, decision: Decision, service: ServiceSettings,
     # The last rule removed the server: an earlier one may have let it keep its line.
     if found := next((each for each in reversed(decision.exclusions) if (each.service, each.name) == key), None):
         found = with_range_as_cause(report, decision, with_cause(report, found))
-        kind, left_s = found.kind, max(0.0, found.until - report.now)
+        kind = found.kind
+        left_s = max(0.0, found.until - report.now)
         text = found.reason if math.isinf(left_s) else f"{found.reason}, for another {left_s:.0f} s"
         return _fails(kind.stage, text, remedy=kind.remedy, setting=kind.setting, service=service.name)
     entry = report.table.entries[member_of(name)]
@@ -426,7 +428,8 @@ def _check(report: Report, service: str, seen: RunningServer) -> Stage:
 
 
 def _failed_check(report: Report, service: str, seen: RunningServer) -> Stage:
-    text, entry = report.why_down(service, seen), report.table.entry_of(seen.name)
+    text = report.why_down(service, seen)
+    entry = report.table.entry_of(seen.name)
     if seen.is_drained_by_check:
         remedy = "the check gets 404, and the template has `disable-on-404`; the server returns when the check passes"
         return _fails("check", text, remedy=remedy, service=service)
@@ -486,7 +489,8 @@ def explanation(report: Report, name: str, what_if: str = "", client: Address | 
     stages = list(stages_of(report, entry, one_port)) if entry else [stage_of_unknown(report, name)]
     gets_traffic = entry is not None and (one_port or entry.name) in _members_serving(report, would=bool(what_if))
     if entry is None and (of_static := list(_static_stages(report, name))):
-        stages, gets_traffic = of_static, any(stage.holds for stage in of_static)
+        stages = of_static
+        gets_traffic = any(stage.holds for stage in of_static)
     notes = joint_notes(notes_answer(report, entry.name if entry else name))
     stages += (
         _fails("state", note_text(row), remedy=how_to_end(row["server"]), service=row["service"]) for row in notes
@@ -504,7 +508,8 @@ def explanation(report: Report, name: str, what_if: str = "", client: Address | 
 
 def _static_stages(report: Report, name: str) -> Iterator[Stage]:
     """Yield a stage for each service or other backend that has a static server of this name."""
-    running, services = report.running.backends if report.running else {}, {each.name for each in report.services}
+    running = report.running.backends if report.running else {}
+    services = {each.name for each in report.services}
     backends = {backend for backend, servers in running.items() if name in servers and backend not in services}
     backends.update(service for service, server in report.template_servers if server == name)
     for service in sorted(backends):
@@ -567,7 +572,8 @@ def _url_explanation(report: Report, url: str, what_if: str, client: Address | N
 
 def _route_stage(report: Report, service: ServiceSettings, found: list[tuple[Route, str | None]]) -> Stage:
     """Say why a request reaches this service; `found` are the routes that match it, with the winner first."""
-    (route, _), name = found[0], service.name
+    (route, _) = found[0]
+    name = service.name
     beaten = "; ".join(f"{other} ({owner})" for other, owner in found[1:] if other != DEFAULT and owner)
     text = f"{route} matches" + (f", and is more specific than {beaten}" if beaten else "")
     if not report.uses_routes:
@@ -584,7 +590,8 @@ def _stages_of_url(
     """Yield the redirects of a URL, its route, the rules of its service, and the path that servers get."""
     try:
         parts = urlsplit(url if re.match(r"(?i)https?://", url) else f"//{url}")
-        host, path = as_clients_send(parts.hostname or ""), quote(parts.path, safe=punctuation) or "/"
+        host = as_clients_send(parts.hostname or "")
+        path = quote(parts.path, safe=punctuation) or "/"
     except ValueError as error:
         yield _fails("route", f"not a valid URL ({error})", remedy="write one such as https://www.example.org/api")
         return
@@ -657,7 +664,8 @@ def _stages_of_servers(report: Report, name: str, serving: Callable[[Report, str
         text = f"gets {share:g} % of the requests" if is_up else f"has no healthy server, so {name} gets all requests"
         text += ": it was rolled back for its errors" if canary.name in report.rollbacks else ""
         if 0 < share < 100 and not serving(report, name):
-            share, text = 100, f"gets all requests, because {name} has no healthy server"
+            share = 100
+            text = f"gets all requests, because {name} has no healthy server"
         shares = {name: 100 - share, canary.name: share}
         yield _passes("canary", text, setting="services.canary_percent", service=canary.name)
     for each in (each for each, share in shares.items() if share):

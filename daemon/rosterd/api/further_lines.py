@@ -43,7 +43,8 @@ class FurtherLines:
 
     def _is_of_neighbour(self, line_name: str) -> bool:
         """True if the line is named after another member at the address. Of web1 and web10, the longer name counts."""
-        table, address = self.report.table, self.address
+        table = self.report.table
+        address = self.address
         members = {*self.names, *(table.alive_at.get(address, ()) if address else ())} & table.entries.keys()
         words = ((word, name) for name in members for word in (name, table.entries[name].node))
         named = [(len(word), name) for word, name in words if word in line_name]

@@ -34,7 +34,8 @@ def page_answer(page: Cut) -> schema.Page:
 
 
 def member_row(entry: Entry, report: Report) -> schema.Member:
-    penalties, half_life_s = report.penalties, report.limits.flap_half_life_s
+    penalties = report.penalties
+    half_life_s = report.limits.flap_half_life_s
     shown: schema.Member = {
         "name": entry.name,
         "node": entry.node,

@@ -75,7 +75,8 @@ def too_few_left(
 
     The nodes in `rolled` will have been restarted and be back by then, whatever their health is now.
     """
-    chosen, restored = _chosen(status, members, names), _chosen(status, members, rolled)
+    chosen = _chosen(status, members, names)
+    restored = _chosen(status, members, rolled)
     return [
         f"{service['name']}: {left} servers that answer would be left, and it needs {service['min_servers']}"
         for service, _, left, beside in _without(status, chosen, restored)
@@ -105,16 +106,19 @@ def _without(
 
     The first includes those of its canary. The second is, for a canary, that of its main service.
     """
-    taken, left = dict[str, set[str]](), dict[str, int]()
+    taken = dict[str, set[str]]()
+    left = dict[str, int]()
     for service in status["services"]:
-        name, ejected = service["name"], {row["server"] for row in service.get("ejected", ())}
+        name = service["name"]
+        ejected = {row["server"] for row in service.get("ejected", ())}
         wanted = [row for row in service["servers"] if row["state"] == "ready" and row["weight"] > 0]
         serving = {row["name"] for row in wanted if row["up"] and not row.get("out_by_agent")}
         good = (serving - ejected) | {row["name"] for row in wanted if (name, member_of(row["name"])) in restored}
         taken[name] = {server for server in serving if (name, member_of(server)) in chosen}
         left[name] = len(good - taken[name])
     for service in (each for each in status["services"] if taken[each["name"]]):
-        name, canary = service["name"], service.get("canary")
+        name = service["name"]
+        canary = service.get("canary")
         of_canary = left.get(canary["name"], 0) if canary else 0
         yield service, taken[name], left[name] + of_canary, left.get(canary_of(service), 0)
 

@@ -56,7 +56,9 @@ class NameIndex:
 
         The result is committed in the last step, so two updates may overlap and either may be abandoned.
         """
-        before, names, version = self._sources or tuple({} for _ in sources), dict(self.names), self.version
+        before = self._sources or tuple({} for _ in sources)
+        names = dict(self.names)
+        version = self.version
         gone: dict[Hashable, set[str]] = {}
         new: dict[Hashable, list[str]] = {}
         has_changed = False
@@ -64,7 +66,8 @@ class NameIndex:
             old_values, values = ([each.get(name) for each in mappings] for mappings in (before, sources))
             if old_values != values:
                 has_changed = True
-                old_labels, labels = self._labels_of(*old_values), self._labels_of(*values)
+                old_labels = self._labels_of(*old_values)
+                labels = self._labels_of(*values)
                 for label in old_labels - labels:
                     gone.setdefault(label, set()).add(name)
                 for label in labels - old_labels:
@@ -75,7 +78,8 @@ class NameIndex:
             staying = [name for name in names.get(label, ()) if name not in leaving]
             names[label] = sorted(staying + new.get(label, []))
             yield
-        self.names, self.version = names, next(self._versions) if has_changed else version
+        self.names = names
+        self.version = next(self._versions) if has_changed else version
         self._sources = sources
 
 
@@ -177,7 +181,8 @@ class Follower:
     def follow(self, report: Report) -> Iterator[None]:
         """Update `overview`, yielding between steps."""
         if report.services != self._services:
-            self._services, self._members = report.services, _members_by(self._versions, report.services)
+            self._services = report.services
+            self._members = _members_by(self._versions, report.services)
         members = self._members
         yield from members.follow(report.table.entries)
         entries = members.names, members.version
@@ -345,7 +350,8 @@ def cut(groups: Mapping[str, Sequence[str]], limit: int | None, after: Position 
         if not has_begun and after is not None:
             if group != after[0]:
                 continue
-            has_begun, rows = True, rows[bisect_right(rows, after[1]) :]  # noqa: PLW2901  what is left
+            has_begun = True
+            rows = rows[bisect_right(rows, after[1]) :]  # noqa: PLW2901  what is left
         if rows and not room:
             return Cut(found, total, last)
         found[group] = rows[:room]

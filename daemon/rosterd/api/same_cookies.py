@@ -35,7 +35,9 @@ class CookieIndex:
 
     def follow(self, options: Mapping[ServerKey, Sequence[str]]) -> Iterator[None]:
         """Update the index, yielding often. It is committed in the last step, so that updates may overlap."""
-        before, servers, shared = self._options, self._servers, self.shared
+        before = self._options
+        servers = self._servers
+        shared = self.shared
         changes: dict[_Cookie, set[str]] = {}
         for key in changed_keys(before, options):
             service, name = key
@@ -45,7 +47,8 @@ class CookieIndex:
                         changes[service, value] = set(servers.get((service, value), ()))
                     change(changes[service, value], name)
             yield
-        self._servers, self.shared = _updated(servers, changes, least=1), _updated(shared, changes, least=2)
+        self._servers = _updated(servers, changes, least=1)
+        self.shared = _updated(shared, changes, least=2)
         self._options = options
 
 

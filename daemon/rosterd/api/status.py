@@ -69,10 +69,14 @@ from rosterd.weights.effective import Effective, Weights
 from rosterd_node.hosts.listing import IMAGE, MAX_CONTAINERS, RELEASE
 from rosterd_node.shared.endpoints import join_endpoint
 
-MAX_LINES, MAX_FILES, MAX_HOST_NAMES, MAX_SESSIONS = 100, 100, 20, 10
+MAX_LINES = 100
+MAX_FILES = 100
+MAX_HOST_NAMES = 20
+MAX_SESSIONS = 10
 """Limits of the lists: changed lines, certificates, names of a certificate, sessions of an old worker."""
 
-MAX_JUDGED, MIN_JUDGED = 1000, 20
+MAX_JUDGED = 1000
+MIN_JUDGED = 20
 """The servers whose problems are named: the services share the first number, and each gets at least the second."""
 
 STATES = ("up", "down", UNKNOWN_STATE, "drain", "maint")
@@ -80,12 +84,17 @@ STATES = ("up", "down", UNKNOWN_STATE, "drain", "maint")
 
 def server_rows(report: Report, reading: Reading, backend: Backend, names: Iterable[str]) -> Iterator[schema.Server]:
     """Yield the rows of the named servers."""
-    service, servers = backend.service, backend.by_name
-    holds, weights = report.decided.holds.get(service, {}), report.weights.get(service)
+    service = backend.service
+    servers = backend.by_name
+    holds = report.decided.holds.get(service, {})
+    weights = report.weights.get(service)
     running = report.running.backends.get(service, {}) if report.running else {}
     for name in names:
-        server, seen, hold = servers[name], running.get(name), holds.get(name)
-        figures, effective = reading.of_server(service, name), weights.of(name) if weights else None
+        server = servers[name]
+        seen = running.get(name)
+        hold = holds.get(name)
+        figures = reading.of_server(service, name)
+        effective = weights.of(name) if weights else None
         is_up = None if seen is None or seen.is_untried else seen.up
         yield {
             "name": name,
@@ -156,7 +165,8 @@ def _weight_reason(effective: Effective | None, *, is_set_aside: bool) -> schema
 
 
 def _deploy(progress: Progress) -> schema.Deploy:
-    switch, verdict = progress.switch, progress.verdict
+    switch = progress.switch
+    verdict = progress.verdict
     return {
         "name": switch.name,
         "owner": switch.owner,
@@ -199,7 +209,8 @@ def _health_age_s(health: Health | None, now: float, traffic: Figures | None) ->
 
 def services_answer(overview: Overview, reading: Reading) -> list[schema.Service]:
     """Return each service with an empty list of servers."""
-    serving, known = overview.serving, _Known.of(overview)
+    serving = overview.serving
+    known = _Known.of(overview)
     return [
         _service(overview.report, reading, each.service, serving.get(each.service), _states(overview, each), known)
         for each in overview.backends
@@ -526,8 +537,11 @@ def status_frame(
     overview: Overview, reading: Reading, page: Cut, old_workers: Sequence[OldWorker] | None = ()
 ) -> schema.Facts:
     """Return the whole response except the server rows and the verdict."""
-    report, serving = overview.report, overview.serving
-    decision, idle, silent = report.decided, overview.idle, silent_members(report)
+    report = overview.report
+    serving = overview.serving
+    decision = report.decided
+    idle = overview.idle
+    silent = silent_members(report)
     silent_nodes = set(map(machine_of, silent))
     added = {main: canary["serving"] for main, canary in _canaries(overview).items()}
     has_enough = all(
@@ -726,7 +740,8 @@ def _generations(report: Report) -> schema.Generations:
     def shown(generation: Generation | None) -> schema.Generation | None:
         if generation is None:
             return None
-        structure, digest = generation.structure, generation.servers_digest
+        structure = generation.structure
+        digest = generation.servers_digest
         return {"structure": structure, "servers_digest": digest, "age_s": report.age_s(generation.since)}
 
     return {"desired": shown(report.desired), "file": shown(report.on_disk), "running": shown(report.runs)}

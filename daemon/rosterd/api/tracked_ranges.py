@@ -15,7 +15,8 @@ def with_range_as_cause(report: Report, decision: Decision, exclusion: Exclusion
     """Return the exclusion, in other words if the machine does serve in the tracked service, under other names."""
     if exclusion.kind is not TRACKS_ABSENT or report.view is None:
         return exclusion
-    tracked, machine = report.view.tracked_services.get(exclusion.service), member_of(exclusion.name)
+    tracked = report.view.tracked_services.get(exclusion.service)
+    machine = member_of(exclusion.name)
     names = [name for each in decision.backends if each.service == tracked for name in each.names_of(machine)]
     if not names:
         return exclusion

@@ -134,7 +134,8 @@ def deploy_lines(status: schema.Facts) -> Iterator[str]:
 
 
 def why_down(row: ServerRow) -> str:
-    result, reason = row.get("check") or "", row.get("down_reason") or ""
+    result = row.get("check") or ""
+    reason = row.get("down_reason") or ""
     if result.endswith("OK") and not reason.startswith(("health check overdue", "probably overloaded")):
         return "health check passed: still recovering, or set down by an agent check or command"
     return reason or f"health check failed{f': {result}' if result else ''}"
@@ -325,7 +326,8 @@ class Search:
         return all(word in line.lower() for word in self.words)
 
     def finds_service(self, service: schema.Service) -> bool:
-        name, rows = _searched(service), _all_rows(service)
+        name = _searched(service)
+        rows = _all_rows(service)
         return all(word in name.lower() for word in self.words) or any(self.finds(row, name) for row in rows)
 
 
@@ -357,7 +359,8 @@ def service_lines(
     words = _searched(service)
     candidates = (row for row in _all_rows(service) if search.finds(row, words))
     found = sorted((row for row in candidates if mood_of(row) not in hidden), key=lambda row: _RANKS[mood_of(row)])
-    states, static = states_in(service), {row["name"] for row in static_servers(service)}
+    states = states_in(service)
+    static = {row["name"] for row in static_servers(service)}
     up = [row for row in rows if mood_of(row) is Mood.GOOD] if len(rows) == states.total() <= MAX_WITH_SHARES else []
     shown = found[search.start : search.start + max_servers]
     lines = tuple(_server_line(row, up, is_static=row["name"] in static) for row in shown)
@@ -442,14 +445,18 @@ def _server_line(row: AnyRow, up: Sequence[ServerRow], *, is_static: bool) -> Se
     """Return a server's cells; `up` are the servers that share the traffic."""
     if "leaving_for_s" in row:
         leaving = cast("schema.Leaving", row)
-        since, active = duration(leaving["leaving_for_s"]), _figure(leaving["sessions"])
+        since = duration(leaving["leaving_for_s"])
+        active = _figure(leaving["sessions"])
         return ServerLine(row["name"], "", "leaving", Mood.OUT, "", "0", since, active, UNKNOWN, UNKNOWN)
     state, mood = state_of(row)
     if mood is Mood.GOOD and row.get("weight_reason") == "ejected":
-        state, mood = "ejected", Mood.WARN
+        state = "ejected"
+        mood = Mood.WARN
     if is_on_standby(row):
-        state, mood = "standby", Mood.OUT
-    address, member = row["address"] or UNKNOWN, as_member(row)
+        state = "standby"
+        mood = Mood.OUT
+    address = row["address"] or UNKNOWN
+    member = as_member(row)
     notes = [*_member_notes(member, state)] if member else []
     if row.get("out_by_check"):
         notes.append("drained by its check")
@@ -472,7 +479,8 @@ def _server_line(row: AnyRow, up: Sequence[ServerRow], *, is_static: bool) -> Se
     members = [each for each in up if "kept" in each]
     if len(members) < 2 or row not in members:
         return line
-    weight, rate = sum(map(_weight, members)), sum(each.get("rate_per_s") or 0 for each in members)
+    weight = sum(map(_weight, members))
+    rate = sum(each.get("rate_per_s") or 0 for each in members)
     return replace(line, weight_share=_share(_weight(row), weight), rate_share=_share(row.get("rate_per_s") or 0, rate))
 
 
@@ -533,7 +541,9 @@ def _last_attempt(last: schema.LastReload | None) -> str:
 
 def details_of(status: schema.Facts) -> Iterator[tuple[str, str]]:
     """Yield the state of the balancer's own parts, each with a title."""
-    agent, proxy, last = status["agent"], status["haproxy"], status["last_reload"]
+    agent = status["agent"]
+    proxy = status["haproxy"]
+    last = status["last_reload"]
     yield "HAProxy", _connection(proxy, f"version {proxy['version']}, pid {proxy['pid']}")
     yield from (("Old worker", _old_worker(worker)) for worker in proxy.get("old_workers") or ())
     yield "Reloads", f"{status['reloads']} done, {status['reloads_failed']} failed{_last_attempt(last)}"
@@ -588,7 +598,8 @@ def _certificates(status: schema.Facts) -> str:
     if not dated:
         return "none in use" if found["total"] else ""
     first = min(dated, key=lambda row: row["expires_in_s"] or 0)
-    left_s, day = first["expires_in_s"] or 0, (first["expires_at"] or "")[:10]
+    left_s = first["expires_in_s"] or 0
+    day = (first["expires_at"] or "")[:10]
     expiry = f"expires in {duration(left_s)}" if left_s > 0 else f"expired on {day}"
     unused = len(found["files"]) - len(dated)  # such as the folder itself, with its error
     return f"{counted(found['total'] - unused, 'file')}, {first['file']} {expiry}"

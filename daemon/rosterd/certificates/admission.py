@@ -61,7 +61,8 @@ class Admission:
 
     async def of_edit(self, settings: Settings, applied: Settings) -> Settings:
         """Return what to apply of edited settings. Raises `SettingsError` if the applied ones have to stay."""
-        tls, before = settings.tls, applied.tls
+        tls = settings.tls
+        before = applied.tls
         is_new = (tls.certificates, tls.default_certificate) != (before.certificates, before.default_certificate)
         if tls.acme:
             if is_new:

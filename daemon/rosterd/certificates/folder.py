@@ -29,7 +29,8 @@ MAX_FILE_BYTES = 1024 * 1024
 
 NOTHING_FOUND = "it has no certificate: add NAME.pem, NAME.crt, or a folder of certbot"
 
-_CERTBOT_CHAIN, _CERTBOT_KEY = "fullchain.pem", "privkey.pem"
+_CERTBOT_CHAIN = "fullchain.pem"
+_CERTBOT_KEY = "privkey.pem"
 _CERTBOT_FILES = frozenset({_CERTBOT_CHAIN, _CERTBOT_KEY, "cert.pem", "chain.pem"})
 _LEGO_ISSUER = ".issuer.crt"
 

@@ -116,7 +116,8 @@ def _has_content(path: Path, content: bytes) -> bool:
 _FINGERPRINT = re.compile(r"^SHA1 FingerPrint: ([0-9A-F]{40})$", re.MULTILINE)
 _SERIAL = re.compile(r"^Serial: ([0-9A-F]+)$", re.MULTILINE)
 _EXPIRY = re.compile(r"^notAfter: (\w{3} +\d+ \d\d:\d\d:\d\d \d{4} GMT)$", re.MULTILINE)
-_CHAIN, _LAST_LINE = "Chain Subject:", "OCSP Response Key:"
+_CHAIN = "Chain Subject:"
+_LAST_LINE = "OCSP Response Key:"
 _INVALID = re.compile(r"unable to load|inconsistencies between")
 _TOO_LONG = "it does not answer: the certificate with its chain is longer than a command may be (tune.bufsize)"
 
@@ -153,7 +154,8 @@ async def change_certificate(
 
     Raises `CertificateRefused`, after which HAProxy has what it had before, or `ProxyError`.
     """
-    file, folder = directory / path, directory / CERTIFICATES
+    file = directory / path
+    folder = directory / CERTIFICATES
     if change is CopyChange.REMOVE:
         await _ask(socket, f"del ssl crt-list {folder} {file}", "deleted in crtlist")
         await _ask(socket, f"del ssl cert {file}", "deleted!")
@@ -255,8 +257,11 @@ class CertificateKeeper:
         async with self._one_at_a_time:
             if not self._tls.is_on:  # without HTTPS, the operator may have deleted the copies
                 self._copies = self._accepted = {}
-            self._tls, self._directory = settings.tls, settings.proxy.tls_dir
-            self._stuck, self.thumbprint, self._ask_at = {}, "", 0.0
+            self._tls = settings.tls
+            self._directory = settings.proxy.tls_dir
+            self._stuck = {}
+            self.thumbprint = ""
+            self._ask_at = 0.0
             self._show(Wanted({}, ()))
             path = self._tls.certificates
             self._folder = None if path is None else WatchedFolder(path, self._clock)
@@ -275,7 +280,9 @@ class CertificateKeeper:
         if worker != self._worker:
             if self._reload_reason:  # it has started since, and has read the copies
                 self._hidden = frozenset()
-            self._worker, self._reload_reason, self._ask_at = worker, "", 0.0
+            self._worker = worker
+            self._reload_reason = ""
+            self._ask_at = 0.0
             self._noted.set()
         return self._reload_reason
 
@@ -314,7 +321,8 @@ class CertificateKeeper:
             await self._follow_haproxy()
 
     async def _wait(self) -> None:
-        now, due_at = self._clock(), self._folder.due_at if self._folder else None
+        now = self._clock()
+        due_at = self._folder.due_at if self._folder else None
         look_at = next_time(now, LOOK_EVERY_S)
         if due_at is not None:
             look_at = min(look_at, max(due_at, now))
@@ -332,7 +340,8 @@ class CertificateKeeper:
         try:
             if not self._copies:
                 self._copies = self._accepted = await asyncio.to_thread(read_copies, self._directory)
-            before, target = self._copies, await self._wanted(offered)
+            before = self._copies
+            target = await self._wanted(offered)
             changes = changes_of_copies(target.copies, self._copies)
             self._copies = await asyncio.to_thread(write_copies, self._directory, target.copies, changes)
             self._changes = {**self._changes, **changes}
@@ -352,7 +361,8 @@ class CertificateKeeper:
         thumbprint, left_out = await asyncio.to_thread(write_map, path, self._copies, offered, _FILE_RIGHTS)
         if (thumbprint, left_out) != (self.thumbprint, self.not_redirected):
             self._ask_at = 0.0
-        self._written_thumbprint, self.not_redirected = thumbprint, left_out
+        self._written_thumbprint = thumbprint
+        self.not_redirected = left_out
 
     async def _wanted(self, offered: Automatic) -> Wanted:
         """Return what HAProxy should have."""
@@ -365,7 +375,8 @@ class CertificateKeeper:
 
     async def _of_folder(self, folder: WatchedFolder, accepted: Copies) -> Wanted:
         """Return what the files call for. A folder that cannot be read changes nothing."""
-        now, default = self.time_of_day(), self._tls.default_certificate
+        now = self.time_of_day()
+        default = self._tls.default_certificate
         try:
             found = {file: self._unless_refused(result) for file, result in (await folder.read()).items()}
         except (OSError, FilesHang) as error:
@@ -430,11 +441,13 @@ class CertificateKeeper:
 
     async def _follow_haproxy(self) -> None:
         """Apply the copies to HAProxy. One that is down, or has no HTTPS yet, reads them when it starts."""
-        worker, refusals = self._worker, dict[str, CertificateRefused]()
+        worker = self._worker
+        refusals = dict[str, CertificateRefused]()
         try:
             loaded = await loaded_certificates(self._socket, self._directory)
             if DEFAULT_CERTIFICATE not in loaded:
-                self._accepted, self.thumbprint = self._copies, ""
+                self._accepted = self._copies
+                self.thumbprint = ""
                 self._publish()
                 return
             for path, change in changes_of_haproxy(self._copies, loaded, self._hidden).items():
@@ -461,7 +474,8 @@ class CertificateKeeper:
         elif refusals:
             self._request_reload(refusals)
         else:
-            self._ask_at, self._reloaded_for = self._clock() + ASK_EVERY_S, frozenset()
+            self._ask_at = self._clock() + ASK_EVERY_S
+            self._reloaded_for = frozenset()
 
     async def _update_map(self, absent: Container[str]) -> None:
         """Follows the certificates, so that no client is redirected to HTTPS before its name has one."""

@@ -36,24 +36,30 @@ class OtherCertificates:
         self, proxy: Callable[[], ProxySettings], socket: HAProxySocket, haproxy: HAProxyState, referenced: FileTracker
     ) -> None:
         self.files: tuple[CertificateFile, ...] = ()
-        self._proxy, self._socket, self._haproxy, self._referenced = proxy, socket, haproxy, referenced
+        self._proxy = proxy
+        self._socket = socket
+        self._haproxy = haproxy
+        self._referenced = referenced
         self._reader = FileReader()
         self._on_disk: dict[str, Certificate] = {}
         """The files as they were when the present worker was first seen."""
 
     async def run(self) -> None:
-        worker, due_at = 0, 0.0
+        worker = 0
+        due_at = 0.0
         while True:
             await pause(TICK_S)
             running = self._haproxy.running
             if not self._proxy().watch_all:
-                self.files, worker = (), 0
+                self.files = ()
+                worker = 0
             elif running is not None and (running.pid != worker or time.monotonic() >= due_at):
                 if running.pid != worker:
                     self._on_disk.clear()
                 with contextlib.suppress(ProxyError):  # the status reports that, and the last result stays
                     self.files = await self._poll()
-                    worker, due_at = running.pid, time.monotonic() + ASK_EVERY_S
+                    worker = running.pid
+                    due_at = time.monotonic() + ASK_EVERY_S
 
     async def _poll(self) -> tuple[CertificateFile, ...]:
         lines = (await self._socket.ask("show ssl cert")).splitlines()

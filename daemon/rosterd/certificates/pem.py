@@ -42,7 +42,8 @@ _DAMAGED = (ValueError, TypeError, KeyError, UnsupportedAlgorithm, x509.InvalidV
 _PSS_IN_PKCS8 = re.compile(rb"\x30\x82..\x02\x01\x00\x30.\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x0a", re.DOTALL)
 """The beginning of a key in PKCS#8 whose algorithm is RSASSA-PSS."""
 
-_MIN_RSA_BITS, _MAX_RSA_BITS = 2048, 16384
+_MIN_RSA_BITS = 2048
+_MAX_RSA_BITS = 16384
 _MIN_CURVE_BITS = 224
 _STAND_IN_DAYS = 3650
 
@@ -223,7 +224,8 @@ def _has_issued(issuer: x509.Certificate, issued: x509.Certificate) -> bool:
 def _require_strength(certificates: list[x509.Certificate]) -> None:
     """Raise `BadCertificate` for what OpenSSL refuses to serve with, since HAProxy would not start with it."""
     for certificate in certificates:
-        key, algorithm = certificate.public_key(), certificate.signature_hash_algorithm
+        key = certificate.public_key()
+        algorithm = certificate.signature_hash_algorithm
         if isinstance(key, rsa.RSAPublicKey) and not _MIN_RSA_BITS <= key.key_size <= _MAX_RSA_BITS:
             raise BadCertificate(
                 f"the key of {_subject(certificate)} has {key.key_size} bits: use {_MIN_RSA_BITS} to {_MAX_RSA_BITS}"

@@ -130,7 +130,8 @@ def line_for_nodes(token: str, service: ServiceSettings) -> str:
 
 def init(request: Request, *, may_ask: bool) -> Outcome:
     """Make this machine a balancer of a new cluster, or of that of a token."""
-    shared, share = request.shared_address(), _share()
+    shared = request.shared_address()
+    share = _share()
     if os.geteuid() != 0:
         raise SetupRefused("this changes services and files of the machine: run it as root")
     file = request.settings_file or SETTINGS_FILE
@@ -138,7 +139,8 @@ def init(request: Request, *, may_ask: bool) -> Outcome:
         changes = {"installation"} if _due_files() else set()
         if not _is_packaged():
             wheel_install.install_balancer(undo)
-        before, choices = load(file), _for_this_machine(request.choices)
+        before = load(file)
+        choices = _for_this_machine(request.choices)
         setup = BalancerSetup(before.proxy.config_file, undo, share=share)
         if may_ask and not setup.has_begun:
             choices = ask(choices, before, addresses(), input)
@@ -211,10 +213,13 @@ def _swap_or_refusal(request: Request, revision: ConfigRevision, report: Report)
 
 def show(request: Request) -> int:
     """Print every file that `init` would write; secrets are left out."""
-    shared, share, file = request.shared_address(), _share(), request.settings_file or SETTINGS_FILE
+    shared = request.shared_address()
+    share = _share()
+    file = request.settings_file or SETTINGS_FILE
     files = _due_files()
     loaded = load(share / file.name if file in files else request.settings_file)
-    text, choices = files.get(file) or _text(file), _for_this_machine(request.choices)
+    text = files.get(file) or _text(file)
+    choices = _for_this_machine(request.choices)
     if (new_text := _with_choices(text, choices, loaded)) != text:
         files[file] = new_text
     files[ROOT / DROP_IN] = _text(share / Path(PACKAGED).name)
@@ -271,7 +276,8 @@ def _has_ipv6_alone() -> bool:
 
 def _rank(address: str, interface: str, default: str) -> tuple[bool, bool, bool]:
     """Sort bridges without the default route last: like Docker's, they may only reach containers."""
-    is_private, is_default = ip_address(address).is_private, address == default
+    is_private = ip_address(address).is_private
+    is_default = address == default
     is_bridge = (INTERFACES / interface / "bridge").exists()
     return not (is_private and is_default), is_bridge and not is_default, not is_private
 
@@ -297,7 +303,9 @@ def _with_choices(text: str, choices: Choices, loaded: Settings) -> str:
 def _keepalived(shared: SharedAddress, revision: ConfigRevision, share: Path) -> str:
     of_package = ROOT / shared_address.PACKAGED
     packaged = _text(share / of_package.name).replace(str(of_package.parent), str(share))
-    settings, listeners, present = revision.settings, revision.listeners, _text(ROOT / CONFIGURATION)
+    settings = revision.settings
+    listeners = revision.listeners
+    present = _text(ROOT / CONFIGURATION)
     text = shared_address.configuration(shared, settings, listeners, packaged, present, addresses=read_addresses())
     if warning := shared_address.unreached(shared, listeners):
         click.echo(f"rosterd: warning: {warning}", err=True)

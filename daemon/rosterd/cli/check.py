@@ -201,7 +201,8 @@ def _of_settings(settings: Settings) -> Iterator[Finding]:
 
 
 def _of_template(revision: ConfigRevision, text: str) -> Iterator[Finding]:
-    template, proxy = revision.template, revision.settings.proxy
+    template = revision.template
+    proxy = revision.settings.proxy
     services = {each.name: each for each in revision.settings.trial_services}
     sections = (each for each in proxies_in(text) if each.name in services)
     sticky = {each.name for each in sections if has_own_stickiness(each, services[each.name])}
@@ -239,7 +240,8 @@ async def _gossip_is_open(loaded: Settings) -> bool:
 def _of_certificates(loaded: Settings, found: Wanted) -> Iterator[Finding]:
     if not loaded.tls.is_on:
         return
-    files, key = found.files, f"tls.certificates {loaded.tls.certificates}"
+    files = found.files
+    key = f"tls.certificates {loaded.tls.certificates}"
     if not files and not loaded.tls.acme:
         yield Finding(Kind.MISSING_CERTIFICATE, *fact_and_remedy(NOTHING_FOUND), place=key)
         return

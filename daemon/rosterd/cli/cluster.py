@@ -92,7 +92,8 @@ class Cluster:
 
     async def _verdicts(self, query: str, names: Sequence[str]) -> Mapping[str, Mapping[str, Verdict]]:
         records = await self.members()
-        nodes, balancers = nodes_of(records), _balancers(records)
+        nodes = nodes_of(records)
+        balancers = _balancers(records)
         return {name: await self._ask(query, self._node(nodes, name), balancers) for name in names}
 
     def _node(self, nodes: Sequence[Node], name: str) -> Node:

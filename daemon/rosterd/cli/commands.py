@@ -46,7 +46,9 @@ INSPECT, DEPLOY, CONFIGURE, SET_UP, INCIDENTS = SECTIONS = (
 )
 
 INTERRUPTED: Final = 130
-RESPONSE_S, MAX_RESPONSE_S, WAIT_S = 5.0, 60.0, 300.0
+RESPONSE_S = 5.0
+MAX_RESPONSE_S = 60.0
+WAIT_S = 300.0
 
 NO_SECONDS: Final = math.inf
 """The value of a `--wait` that no number follows."""

@@ -81,7 +81,9 @@ class Driver:
     is_cancelled: bool = False
 
     async def step(self, engines: Engines, show: Callable[[Decision], None]) -> Decision:
-        balancers, began_at, is_fresh = self._balancers(), time.monotonic(), True
+        balancers = self._balancers()
+        began_at = time.monotonic()
+        is_fresh = True
         intervals_s = iter(FIRST_INTERVALS_S)
         while True:
             before = self.deploy
@@ -89,7 +91,8 @@ class Driver:
             if self.is_cancelled:
                 engines = replace(engines, is_interrupted=True)
             decision = advance(before, replace(facts, engines=engines, are_engines_fresh=is_fresh))
-            self.deploy, is_fresh = decision.deploy, False
+            self.deploy = decision.deploy
+            is_fresh = False
             if decision.deploy.step is not before.step:  # the wait is over
                 decision = replace(decision, messages=(*facts.warnings, *decision.messages))
             show(decision)
@@ -217,7 +220,8 @@ class _Balancers:
     async def _try(self, deploy: Deploy, standings: Mapping[Node, Standing]) -> Mapping[str, Tried]:
         paths = paths_to_try(deploy, Verdict.sum_of(each.verdict for each in standings.values()))
         subject = Subject.of(deploy.switch)
-        balancers, tried = _rehearsers(subject, standings), self.tried.setdefault(subject, {})
+        balancers = _rehearsers(subject, standings)
+        tried = self.tried.setdefault(subject, {})
         if not paths or not balancers:
             return {}
         for path in paths:

@@ -42,7 +42,8 @@ async def _serve(agent: AgentAccess) -> str:
 
 class _Session:
     def __init__(self, agent: AgentAccess, tasks: asyncio.TaskGroup) -> None:
-        self._agent, self._tasks = agent, tasks
+        self._agent = agent
+        self._tasks = tasks
         self._drivers: dict[int, Driver] = {}
         self._work: dict[int, asyncio.Task[None]] = {}
 
@@ -50,7 +51,8 @@ class _Session:
         """Raises ValueError."""
         if isinstance(message, Progress | Answer):
             raise ValueError(f"only a balancer sends {type(message).__name__}")  # noqa: TRY004  it is input
-        driver, work = self._driver_for(message), self._work.get(message.site)
+        driver = self._driver_for(message)
+        work = self._work.get(message.site)
         if driver is None:
             return
         match message:
@@ -102,7 +104,8 @@ def _send(message: Message) -> None:
 
 
 async def _input() -> AsyncIterator[bytes]:
-    loop, lines = asyncio.get_running_loop(), asyncio.Queue[bytes]()
+    loop = asyncio.get_running_loop()
+    lines = asyncio.Queue[bytes]()
 
     def read() -> None:
         # Python aborts at its exit if a thread still reads sys.stdin itself. RuntimeError is that of a closed loop.

@@ -168,9 +168,11 @@ def with_shares(
     )
     tags = next((each.tags for each in here if str(each.address) == own), {})
     shown = {each["name"]: each for each in status.get("services", ())}
-    backends, forced = list[Backend](), set[ServerKey]()
+    backends = list[Backend]()
+    forced = set[ServerKey]()
     for service, plain in zip(revision.weighted, desired.backends, strict=True):
-        found, row = running.backends.get(service.name, {}), shown.get(service.name)
+        found = running.backends.get(service.name, {})
+        row = shown.get(service.name)
         zone = row.get("zone") if row else None
         order = tuple(map(tuple, zone.get("priorities", ()))) if zone else ()
         facts = Facts(
@@ -199,7 +201,8 @@ def _as_they_run(
 ) -> Iterator[tuple[str, Server]]:
     """Yield the undrained servers whose configured weight is unchanged, with their running weight."""
     for server in backend.servers:
-        seen, row = running.get(server.name), known.get(server.name)
+        seen = running.get(server.name)
+        row = known.get(server.name)
         if seen is None or row is None:
             continue
         if 0 < server.weight == row["weight"] and (seen.weight > 0 or row.get("weight_reason")):
@@ -342,7 +345,8 @@ def _with_rollbacks(revision: ConfigRevision, status: schema.Status) -> ConfigRe
     """Return the revision without traffic for the canaries that the daemon withholds it from."""
     withheld = set()
     for row in status.get("services", ()):
-        rollback, routing = row.get("rollback"), row.get("routing")
+        rollback = row.get("rollback")
+        routing = row.get("routing")
         if rollback and routing and not routing["canary_percent"]:
             withheld.add((row["name"], rollback["percent"]))
     canaries = (each for each in revision.table.services if each.canary_rollback)
@@ -530,10 +534,12 @@ def _away_lines(status: schema.Status, table: Table) -> Iterator[tuple[ServerKey
     """Yield the lines that the daemon keeps for members that are away with a manual state."""
     for note in status.get("manual_notes", ()):
         if row := note.get("in_haproxy"):
-            name, entry = note["server"], table.entry_of(note["server"])
+            name = note["server"]
+            entry = table.entry_of(note["server"])
             tags = entry.subject.tags if entry and isinstance(entry.subject, Member) else {}
             node_tag = "" if note["node"] == member_of(name) else note["node"]
-            address, state = read_address(note["address"]), AdminState(row["state"])
+            address = read_address(note["address"])
+            state = AdminState(row["state"])
             line = Server(name, row["id"], address, row["port"], row["weight"], state, tags, node_tag)
             yield (note["service"], name), line
 
@@ -562,7 +568,9 @@ def _decided(
     revision: ConfigRevision, table: Table, view: PolicyInput, status: schema.Status
 ) -> tuple[tuple[Backend, ...], Mapping[ServerKey, Server]]:
     """Return the backends, and the lines of away servers beside them."""
-    services, own, tracked = revision.table, revision.template_servers, revision.tracked_services
+    services = revision.table
+    own = revision.template_servers
+    tracked = revision.tracked_services
     if status is not _NO_STATUS and revision.template.uses_nodes:
         view = replace(view, served=with_nodes(view.served, nodes_in(_installed_text(revision))))
     view = replace(view, template_servers=own, tracked_services=tracked, refused=services.barred)

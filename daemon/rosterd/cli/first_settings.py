@@ -60,7 +60,10 @@ def ask(given: Choices, loaded: Settings, addresses: Mapping[str, str], read: Re
 
     `addresses` has the addresses of this machine with their interfaces, first the one that Serf would take.
     """
-    address, http_port, role, node_port = given.address, given.http_port, given.role, given.node_port
+    address = given.address
+    http_port = given.http_port
+    role = given.role
+    node_port = given.node_port
     if address is None and len(addresses) > 1:
         listed = ", ".join(f"{interface} {one}" for one, interface in addresses.items())
         question = f"This machine's address in the cluster, of {listed}"

@@ -44,7 +44,8 @@ def rotate(settings_file: Path | None, keyring: Path | None, within_s: float, wi
 def show_rotation(settings_file: Path | None, keyring: Path | None, within_s: float, without: Collection[str]) -> int:
     """Print what `rotate` would do."""
     ring = _keyring(keyring)
-    in_use, saved = ring.read()[0], ring.next_key()
+    in_use = ring.read()[0]
+    saved = ring.next_key()
     table = asyncio.run(_table_before_rotation(settings_file, within_s, without))
     next_key = pending_key(saved, table.keys)
     new = f"the key {digest_of(next_key)} of a rotation that was interrupted" if next_key else "a new key"
@@ -98,7 +99,8 @@ def _members(
     settings_file: Path | None, within_s: float, without: Collection[str]
 ) -> AbstractAsyncContextManager[KeyRotation]:
     settings = load(settings_file)
-    serf, (missing, restarted) = settings.serf, _remembered(settings)
+    serf = settings.serf
+    (missing, restarted) = _remembered(settings)
     return key_rotation(serf.host_port, serf.plain_auth_key, within_s, {*without, *restarted}, missing)
 
 

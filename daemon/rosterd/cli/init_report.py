@@ -15,7 +15,8 @@ from rosterd.cli.balancer import Request, init, line_for_nodes
 from rosterd.cli.balancer_setup import NODE_COMMAND
 from rosterd.errors import RosterdError, SetupRefused
 
-_STDOUT, _STDERR = 1, 2
+_STDOUT = 1
+_STDERR = 2
 
 
 def as_text(request: Request) -> int:

@@ -175,12 +175,14 @@ class LocalCommand:
     def __init__(
         self, settings_file: Path | None, response_s: float, wait_s: float, reason: str, *, as_json: bool
     ) -> None:
-        self._settings_file, self._reason = settings_file, reason
+        self._settings_file = settings_file
+        self._reason = reason
         in_words = partial(print_states, where="on this balancer", ready="has no manual state")  # a tag may keep it out
         self._show = print_json if as_json else in_words
         self._within_s = response_s + MAX_FULL_POLL_S  # the daemon learns of the state by its next poll
         self._wait_s = wait_s
-        self._agent, proxy = agent_of(settings_file), load_proxy(settings_file)
+        self._agent = agent_of(settings_file)
+        proxy = load_proxy(settings_file)
         self._haproxy = HAProxySocket(proxy.runtime_socket, proxy.socket_timeout_s)
         self._is_by_reload = proxy.apply_mode == "reload"
         self._targets: dict[str, Target] = {}
@@ -219,7 +221,8 @@ class LocalCommand:
     async def _set(self, names: Sequence[str], state: AdminState) -> None:
         """Set the state, and print the result. Raises NodeUnknown before any change, or NodeUnmoved."""
         await self._find(names)
-        targets, status = tuple(dict.fromkeys(self._targets.values())), await self._status()
+        targets = tuple(dict.fromkeys(self._targets.values()))
+        status = await self._status()
         for target in targets:
             if state is not AdminState.READY:
                 refuse_unfit(target, status)
@@ -236,7 +239,8 @@ class LocalCommand:
 
     async def _converge(self, targets: Sequence[Target], state: AdminState) -> list[schema.NodeState]:
         """Step each target until it has the state or the time is over, and return their results."""
-        began_at, after_s = time.monotonic(), dict[Target, float | None]()
+        began_at = time.monotonic()
+        after_s = dict[Target, float | None]()
         is_first = True
         while True:
             status = await self._status()
@@ -282,8 +286,10 @@ class LocalCommand:
 
     async def _ask(self, query: str, target: Target) -> bytes | None:
         """Return the response of this machine's daemon; None if it gives none."""
-        address, key = self._agent.address, self._agent.auth_key
-        name, payload = await own_name(address, key), payload_for(target.name, target.services)
+        address = self._agent.address
+        key = self._agent.auth_key
+        name = await own_name(address, key)
+        payload = payload_for(target.name, target.services)
         return (await ask_balancers(address, key, query, payload, [name], ANSWER_WITHIN_S)).get(name)
 
     async def _verdicts(self, query: str, names: Sequence[str]) -> Mapping[str, Mapping[str, Verdict]]:

@@ -71,7 +71,9 @@ async def _switch(cluster: Cluster, service: str, within_s: float, *, on: bool) 
     balancers = await cluster.balancers()
     alive = [each for each in balancers if each.is_alive]
     states = dict.fromkeys(sorted(each.name for each in balancers), "")
-    switches, give_up_at, is_sent = Switches(), clock() + within_s, False
+    switches = Switches()
+    give_up_at = clock() + within_s
+    is_sent = False
     while True:
         found = await _ask(cluster, Message(switches, service), alive)
         states |= {name: each.state for name, each in found.items()}
@@ -80,7 +82,8 @@ async def _switch(cluster: Cluster, service: str, within_s: float, *, on: bool) 
         if found and (not is_sent or (is_listed != on and clock() < give_up_at)):
             if not is_sent and (on or not is_listed):
                 _refuse_unknown(service, {each.state for each in found.values()})
-            switches, is_sent = switches.switched(service, on=on, now_ms=time.time_ns() // 10**6), True
+            switches = switches.switched(service, on=on, now_ms=time.time_ns() // 10**6)
+            is_sent = True
             if not switches.fits:
                 raise NodeUnmoved("too many services are in maintenance: use `maintenance = true` in the settings")
             continue
@@ -98,7 +101,8 @@ def _refuse_unknown(service: str, states: set[str]) -> None:
 
 
 async def _ask(cluster: Cluster, message: Message, balancers: list[Node]) -> Mapping[str, Message]:
-    payload, found = payload_of(message), {}
+    payload = payload_of(message)
+    found = {}
     responses = await cluster.ask(QUERY, payload, balancers)
     for name, response in responses.items():
         with contextlib.suppress(InvalidPayload):

@@ -77,7 +77,8 @@ class StateCommand:
 
     def ready(self, names: Sequence[str], watch_s: float | None) -> None:
         """With a wait, the nodes may still have to join. A `watch_s` of 0 does not watch, and None is the default."""
-        cluster, began_at = cluster_for(self.settings_file, self.skipped), time.monotonic()
+        cluster = cluster_for(self.settings_file, self.skipped)
+        began_at = time.monotonic()
 
         async def ready(names: Sequence[str]) -> None:
             await cluster.joined(names, self.wait_s)
@@ -96,7 +97,8 @@ class StateCommand:
                     show_line(f"{name} is drained, until `{advice.rosterd('ready', name)}`")
             await announce_act(cluster.agent, f"drain {' '.join(names)}", "worse than the other servers")
 
-        update, watch = NodeUpdate(cluster.waiter, drain, ready, self.wait_s), watch_in(cluster, watch_s)
+        update = NodeUpdate(cluster.waiter, drain, ready, self.wait_s)
+        watch = watch_in(cluster, watch_s)
         with node_errors():
             asyncio.run(
                 update.put_in(names, began_at, None if watch_s == 0 else watch) if self.wait_s else self._ready(names)
@@ -150,8 +152,10 @@ def set_state(
 async def _set_state(
     settings_file: Path | None, names: Sequence[str], word: str, within_s: float, show: Show, reason: str
 ) -> None:
-    serf, state = load_serf(settings_file), AdminState(word)
-    agent, timeouts = agent_of(settings_file), ChangeTimeouts(serf.request_timeout_s, within_s)
+    serf = load_serf(settings_file)
+    state = AdminState(word)
+    agent = agent_of(settings_file)
+    timeouts = ChangeTimeouts(serf.request_timeout_s, within_s)
     outcomes = await change_state(agent.address, agent.auth_key, names, state, timeouts, agent.lists_file)
     await announce_act(agent, f"{word} {' '.join(names)}", reason)
     show(states_answer(outcomes, state))

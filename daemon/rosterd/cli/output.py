@@ -88,7 +88,9 @@ def print_members(answer: schema.Members) -> None:
     for row in answer["members"]:
         shown = sorted((key, value) for key, value in row["tags"].items() if key not in ("role", "node"))
         status = f"quarantined: {row['quarantined']}" if row["quarantined"] else row["status"]
-        since, address, role = duration(row["status_age_s"]), row["address"] or UNKNOWN, row["role"]
+        since = duration(row["status_age_s"])
+        address = row["address"] or UNKNOWN
+        role = row["role"]
         tags = " ".join(f"{key}={value}" for key, value in shown)
         texts = (row["node"], row["name"], status, since, address, role or UNKNOWN, tags)
         rows.append(tuple(map(escaped, texts)))

@@ -76,7 +76,8 @@ def _hashed(password: bytes) -> str:
         raise RosterdError(
             f"the library libcrypt cannot be loaded ({error}): install it, or use `htpasswd -B`"
         ) from None
-    crypt.argtypes, crypt.restype = (ctypes.c_char_p, ctypes.c_char_p), ctypes.c_char_p
+    crypt.argtypes = (ctypes.c_char_p, ctypes.c_char_p)
+    crypt.restype = ctypes.c_char_p
     hashed: bytes | None = crypt(password, f"$6${secrets.token_hex(8)}$".encode())
     if hashed is None or not hashed.startswith(b"$6$"):
         raise RosterdError("this system's libcrypt makes no SHA-512 hashes: use `htpasswd -B`")

@@ -96,7 +96,8 @@ RETRY_S = 1.0
 MAX_TROUBLED = 1000
 """Number of unhealthy servers that `status --check` considers, if the daemon gives no verdict."""
 
-CRITICAL, UNKNOWN = 2, 3
+CRITICAL = 2
+UNKNOWN = 3
 """Exit codes of monitoring plugins, beside 0 (OK) and 1 (WARNING)."""
 
 MAX_EVENTS = 1000
@@ -197,7 +198,8 @@ def _follow(admin: AdminAddress, after: str, show: Show) -> None:
     while True:
         try:
             for event in follow(admin, after):
-                after, last_error = event.get("id", after), ""
+                after = event.get("id", after)
+                last_error = ""
                 show(event)
         except DaemonUnreachable as error:
             if str(error) != last_error:

@@ -57,7 +57,8 @@ async def review(
     renderer: Renders, revision: ConfigRevision, *, is_strict: bool, is_for_init: bool = False
 ) -> list[Finding]:
     """Review the template. The shipped one is reviewed only for `sticky = "source"`, and with `is_strict`."""
-    template, proxy = revision.template, revision.settings.proxy
+    template = revision.template
+    proxy = revision.settings.proxy
     predicts_start = template.has_own_lines or is_strict
     if not predicts_start and all(each.sticky != "source" for each in revision.services):
         return []
@@ -86,10 +87,12 @@ def _with_services(proxies: Iterable[Proxy], revision: ConfigRevision) -> Iterat
 
 def _of_machine(text: str, proxy: ProxySettings, version: Version, is_for_init: bool) -> list[Finding]:  # noqa: FBT001
     """Return the obstacles to a start, and then the warnings. `init` itself deals with an old HAProxy."""
-    lines, running = text.split("\n"), master_of(proxy).process_context()
+    lines = text.split("\n")
+    running = master_of(proxy).process_context()
 
     def obstacle(kind: Kind, line: Line, why: str) -> Finding:
-        (number, words), (cause, remedy) = line, fact_and_remedy(why)
+        (number, words) = line
+        (cause, remedy) = fact_and_remedy(why)
         return Finding(kind, f"{_CANNOT_START} with `{words}`: {cause}", remedy, lines[number - 1])
 
     problems = start_problems(text, proxy, running, version, removes_sockets=is_for_init)
@@ -113,7 +116,8 @@ def _of_machine(text: str, proxy: ProxySettings, version: Version, is_for_init: 
 async def _of_own_lines(
     renderer: Renders, revision: ConfigRevision, proxies: Sequence[Proxy], sampled: Desired, version: str
 ) -> list[Finding]:
-    findings, joined = [], sampled
+    findings = []
+    joined = sampled
     try:
         joined = await renderer.desired(revision, sample_backends(revision, (_NEWCOMER, *SAMPLES)))
     except TemplateError as error:

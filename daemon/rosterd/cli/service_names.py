@@ -38,7 +38,8 @@ def service_meant(serf: SerfSettings, word: str) -> str:
 
 
 async def _services_with(serf: SerfSettings, name: str) -> list[str]:
-    address, key = serf.host_port, serf.plain_auth_key
+    address = serf.host_port
+    key = serf.plain_auth_key
     alive = (each for each in await members(address, key) if each.status == b"alive")
     balancers = [shown_name(each.name) for each in alive if each.tags.get(b"role") == BALANCER_ROLE.encode()]
     payload = name.encode("ascii", "replace")

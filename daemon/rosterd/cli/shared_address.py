@@ -402,7 +402,8 @@ class _Connections:
 
     def are_closed(self) -> bool:
         """Count again. The kernel's list can miss a connection that changes its state, so two counts must be 0."""
-        before, self.open = self.open, sum(map(open_connections, self._addresses))
+        before = self.open
+        self.open = sum(map(open_connections, self._addresses))
         return not (before or self.open)
 
 

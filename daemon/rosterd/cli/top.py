@@ -177,13 +177,15 @@ def picture(snapshot: LastAnswer, width: int, height: int = UNLIMITED) -> list[L
 def _table(status: schema.Status, traffic: schema.TrafficHistory | None, width: int, room: int) -> list[Line]:
     services, left_out = _fitting(status["services"], room - 2)
     series = {each["name"]: each for each in traffic["services"]} if traffic else {}
-    slot_s, bars = traffic["slot_s"] if traffic else 1, 30 if width >= WIDE else 10
+    slot_s = traffic["slot_s"] if traffic else 1
+    bars = 30 if width >= WIDE else 10
     degraded = {each["name"]: found for each in status["services"] if (found := each.get("degraded"))}
     cells: dict[str, Line] = {}
     for each in services:
         errors, mood, latency = wording.recent_figures(series.get(each.name), slot_s, is_tcp=each.is_tcp)
         if each.name in degraded and each.name not in series:
-            errors, mood = f"{degraded[each.name]['error_ratio']:.0%}", Mood.WARN
+            errors = f"{degraded[each.name]['error_ratio']:.0%}"
+            mood = Mood.WARN
         requests = series[each.name]["requests"][-wording.SPARKLINE_S // slot_s :] if each.name in series else []
         latency = wording.UNKNOWN if each.mood is Mood.BAD else latency
         style = STYLES[mood] if mood is Mood.WARN else ""
@@ -262,7 +264,8 @@ class _Canvas:
 
 async def _draw_in_terminal(snapshot: LastAnswer, console: Console, interval_s: float, count: int | None) -> LastAnswer:
     """Draw on the alternate screen until the user quits, or `count` times; then the last picture stays visible."""
-    canvas, stop = _Canvas(snapshot), asyncio.Event()
+    canvas = _Canvas(snapshot)
+    stop = asyncio.Event()
     live = Live(canvas, console=console, screen=True, auto_refresh=False, redirect_stdout=False, redirect_stderr=False)
     with ExitStack() as stack:
         keys = stack.enter_context(_keys(stop.set))

@@ -171,7 +171,8 @@ def _make_folder(path: Path, undo: ExitStack, mode: int = 0o755, owner: tuple[in
 
 def _link(command: str, undo: ExitStack) -> None:
     """Make a command of this installation the one in /usr/local/bin, unless pipx has done so."""
-    link, target = LINKS / command, BIN / command
+    link = LINKS / command
+    target = BIN / command
     if link.resolve() == target.resolve():
         return
     if link.is_symlink():

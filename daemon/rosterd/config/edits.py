@@ -159,7 +159,9 @@ class Edits:
 
     def take(self, table: Table = EMPTY) -> bool:
         """Make a candidate of the contents of the files; False if they are not new, or were refused."""
-        found, self._found, self._table = self._found, None, table
+        found = self._found
+        self._found = None
+        self._table = table
         if found is None:
             return False
         newest = self.rollout.newest
@@ -189,7 +191,8 @@ class Edits:
             self._rejected_since = None
 
     async def _wait(self) -> None:
-        now, due_at = self._clock(), self._settling.due_at
+        now = self._clock()
+        due_at = self._settling.due_at
         look_at = next_time(now, LOOK_EVERY_S)
         if due_at is not None and not self._hangs:
             look_at = min(look_at, max(due_at, now))
@@ -209,7 +212,8 @@ class Edits:
         looks = await self._reader.run(partial(states_of_files, self._files))
         if not self._settling.look(looks, self._clock()):
             return None
-        self._is_trying, self.read_at = True, self._clock()
+        self._is_trying = True
+        self.read_at = self._clock()
         try:
             read = await self._reader.run(partial(self._read_all, self.rollout.newest.settings))
             return None if self._have_changed_again(read) else await self._try(read)
@@ -237,7 +241,8 @@ class Edits:
                 log.warning("settings.key_overridden", file=file, key=each.key, by=each.variable, remedy=each.remedy)
         self._overridden = read.overridden
         try:
-            newest, template = self.rollout.newest, read.text.template()
+            newest = self.rollout.newest
+            template = read.text.template()
             settings = self._effective_settings(newest.settings, read.settings)
             settings = await self._admitted(settings, newest.settings)
             if (settings, template) == (newest.settings, newest.template):
@@ -253,7 +258,8 @@ class Edits:
 
     def _has_untried_lines(self, revision: ConfigRevision, before: ConfigRevision) -> bool:
         """True if the reload would not show HAProxy all that the edit can make: lines of later members."""
-        is_new_template, blocks = revision.template != before.template, revision.settings.declared
+        is_new_template = revision.template != before.template
+        blocks = revision.settings.declared
         has_new_rules = (blocks, revision.settings.rules) != (before.settings.declared, before.settings.rules)
         if blocks and (is_new_template or has_new_rules):
             return True
@@ -279,10 +285,12 @@ class Edits:
 
     def _read_all(self, current: Settings) -> _Read:
         """Read all files and update the watched ones; this runs in a thread."""
-        text, settings = self._sources.template_files(), self._read_settings()
+        text = self._sources.template_files()
+        settings = self._read_settings()
         files = self._files_of(text)
         if isinstance(settings, Settings):
-            files, settings = tuple(dict.fromkeys((*files, *rule_files(settings)))), with_rule_files_or_error(settings)
+            files = tuple(dict.fromkeys((*files, *rule_files(settings))))
+            settings = with_rule_files_or_error(settings)
         if isinstance(settings, Settings):
             settings = sharing_unchanged(current, settings)
         self._follow(files)
@@ -294,7 +302,9 @@ class Edits:
 
     def _have_changed_again(self, read: _Read) -> bool:
         """True if a file has changed since it was examined, or is new because the template now includes it."""
-        before, self._files, now = self._settling.known, tuple(read.looks), self._clock()
+        before = self._settling.known
+        self._files = tuple(read.looks)
+        now = self._clock()
         for path, look in read.looks.items():
             if path not in before:
                 self._settling.note(path, FileChange.CREATED, now)
@@ -303,7 +313,8 @@ class Edits:
         return self._settling.is_under_way
 
     def _propose(self, revision: ConfigRevision) -> None:
-        newest, in_force = self.rollout.newest, self.rollout.last_good_or_candidate
+        newest = self.rollout.newest
+        in_force = self.rollout.last_good_or_candidate
         log.info(
             "config.candidate_loaded",
             settings=list(changed_keys(newest.settings, revision.settings)),

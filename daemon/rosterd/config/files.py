@@ -103,7 +103,9 @@ class Sources:
 
 def shipped_parts(names: Iterable[str]) -> tuple[Part, ...]:
     """Return the shipped files of these names, and all that they include. Raises `Unreadable`."""
-    shipped, found, pending = _shipped(), dict[str, Part](), list(names)
+    shipped = _shipped()
+    found = dict[str, Part]()
+    pending = list(names)
     while pending:
         if (name := pending.pop()) not in shipped:
             raise Unreadable(f"is none of the shipped files, which are {', '.join(shipped)}")

@@ -125,7 +125,8 @@ def _taken_sites(sites: _Sites, applied: Ports, new: Settings) -> str:
     if not taken:
         return ""
     # That the first service stands in for a missing default is no intention to serve a site.
-    router, ports = Router(new.services, new.proxy.unrouted or "not_found"), Ports(new.services)
+    router = Router(new.services, new.proxy.unrouted or "not_found")
+    ports = Ports(new.services)
     by_name = {each.name: each for each in new.services}
     for site, members, taker in taken:
         for route in site.routes:
@@ -152,7 +153,8 @@ def _mixed_up_ports(sites: _Sites, applied: Ports, new: Settings) -> str:
             for service in ports.matching.services_of(member.tags):
                 if (service.name, service.port) in before:
                     continue
-                was, now = applied.port_of(member, site), ports.port_of(member, site)
+                was = applied.port_of(member, site)
+                now = ports.port_of(member, site)
                 if was != now:
                     return (
                         f"services: {service.name} would move {site.name}/{member.node} from port {was} to {now}: "
@@ -218,7 +220,8 @@ def _moved(site: DeclaredService, heir: ServiceSettings, members: Iterable[Membe
     if "port" in heir.model_fields_set:
         return ""
     for member in members:
-        was, now = old.port_of(member, site), new.port_of(member, heir)
+        was = old.port_of(member, site)
+        now = new.port_of(member, heir)
         if was != now:
             other = new.owner_of_plain(member, heir)
             alternative = f"; or, {_labels_for(other)}" if other else ""

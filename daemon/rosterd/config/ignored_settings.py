@@ -39,7 +39,8 @@ def ignored_settings(
 
 
 def _duties(settings: Settings) -> Iterator[tuple[str, InTemplate]]:
-    services, proxy = settings.services, settings.proxy
+    services = settings.services
+    proxy = settings.proxy
     first = next((each for each in services if each.mode == "http"), None)
     is_first_default = default_service(services, proxy.unrouted) is first
     for key, is_set, word in (

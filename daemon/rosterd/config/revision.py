@@ -139,10 +139,12 @@ class ConfigRevision:
         Raises `TemplateError` if the text is no configuration, or HAProxy would not show its structure.
         """
         _check_is_configuration(template, texts[0])
-        trial, services = Trial(*(finished(text, settings.proxy, PROBE) for text in texts)), settings.trial_services
+        trial = Trial(*(finished(text, settings.proxy, PROBE) for text in texts))
+        services = settings.trial_services
         structure = structure_digest(template, trial)
         check_access_rules(template, settings, trial.empty)
-        empty, sampled = trial.empty_sections, trial.sampled_sections
+        empty = trial.empty_sections
+        sampled = trial.sampled_sections
         without_servers = variables(structure, settings.proxy, services, (), tls=settings.tls)
         broken = broken_rules(template, trial, settings.proxy, services, settings.tls)
         effective = tuple(effective_service(each, settings.proxy, services) for each in services)
@@ -176,7 +178,8 @@ class ConfigRevision:
         """Return the same revision with these services."""
         if table is self.table:
             return self
-        proxy, findings = self.settings.proxy, self.findings
+        proxy = self.settings.proxy
+        findings = self.findings
         services = tuple(effective_service(each, proxy, table.services) for each in table.services)
         tried_as = {each.name: self._tried_as(each) for each in services}
         static = {name: findings.template_servers[tried] for name, tried in tried_as.items()}
@@ -225,7 +228,8 @@ class ConfigRevision:
         A template that has its own timeout for checks turns the default off, as `check.timeout_s` does.
         """
         is_default = self.table.by_name[service.name].check.overdue_s is None
-        tried, findings = self._tried_as(service), self.findings
+        tried = self._tried_as(service)
+        findings = self.findings
         has_own_timeout = findings.facts[tried].check.written_timeout != findings.assumed[tried].check.written_timeout
         if is_default and has_own_timeout:
             return 0.0
@@ -243,7 +247,8 @@ class ConfigRevision:
         return {each.name: stops[each.name] for each in services if each.hard_stop_after_s and each.name in stops}
 
     def _facts_of(self, service: ServiceSettings) -> BackendFacts:
-        tried, findings = self._tried_as(service), self.findings
+        tried = self._tried_as(service)
+        findings = self.findings
         return after_changes(service, findings.facts[tried], findings.assumed[tried])
 
     def _tried_as(self, service: ServiceSettings) -> str:

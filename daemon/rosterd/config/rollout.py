@@ -219,8 +219,10 @@ class EditRollout:
 
     def withdraw(self, replaced: ConfigRevision, error: str) -> None:
         """Reject the last known good revision after all, and return to the one that it replaced."""
-        failed, self.last_good = self.last_good, replaced
+        failed = self.last_good
+        self.last_good = replaced
         if self.candidate == replaced:  # the files were reverted, and no later proof would end that trial
             self.state = Applied()
         elif not isinstance(self.state, OnTrial):
-            self.state, self._unfit = Rejected(failed, error), failed
+            self.state = Rejected(failed, error)
+            self._unfit = failed

@@ -117,6 +117,7 @@ def _filled(settings: Settings) -> tuple[Settings, list[str]]:
 
     if not rule_files(settings):
         return settings, problems
-    services, blocks = tuple(map(filled, settings.services)), tuple(map(filled, settings.declared))
+    services = tuple(map(filled, settings.services))
+    blocks = tuple(map(filled, settings.declared))
     sets = {name: filled(each) for name, each in settings.rules.items()}
     return settings.model_copy(update={"services": services, "declared": blocks, "rules": sets}), problems

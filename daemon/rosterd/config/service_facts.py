@@ -74,7 +74,8 @@ def facts_in(template: Template, trial: Trial, services: Iterable[ServiceSetting
 @once_for_each
 def _of_section(section: ParsedSection, assumed: BackendFacts, reads: _Reads, is_tracked: bool) -> BackendFacts:  # noqa: FBT001  memoized by position
     facts = backend_facts(section, assumed, is_tracked=is_tracked)
-    written, meant = facts.check, assumed.check
+    written = facts.check
+    meant = assumed.check
     has_same_request = (written.label, written.host, written.expects) == (meant.label, meant.host, meant.expects)
     has_same_interval = written.interval_s == meant.interval_s
     return replace(

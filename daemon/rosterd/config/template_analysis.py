@@ -177,7 +177,8 @@ class Dependencies:
 
     def of_iteration(self, mentioned: Iterable[str]) -> frozenset[str]:
         """Return all names that one of `Tree.iterations` may read, directly or through others."""
-        found, pending = set[str](), set(mentioned)
+        found = set[str]()
+        pending = set(mentioned)
         while pending:
             found.add(name := pending.pop())
             pending |= self._sources[name] - found
@@ -211,7 +212,8 @@ def _bindings(node: nodes.Node) -> Iterator[tuple[str, set[str]]]:
 
 
 def _mentioned(roots: Iterable[nodes.Node]) -> set[str]:
-    found, pending = set[str](), list(roots)
+    found = set[str]()
+    pending = list(roots)
     while pending:
         node = pending.pop()
         pending += node.iter_child_nodes()

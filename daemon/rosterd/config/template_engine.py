@@ -175,7 +175,8 @@ def generated(template: Template, variables: Variables, max_text: int, kind: typ
 
 def place_of(template: Template, traceback: TracebackType | None) -> str:
     """Return file and line of the innermost frame in the template, preferably in a file that the user wrote."""
-    labels, shipped = template.labels, [part.label for part in template.parts if part.is_shipped]
+    labels = template.labels
+    shipped = [part.label for part in template.parts if part.is_shipped]
     places = []
     while traceback is not None:
         if (label := traceback.tb_frame.f_code.co_filename) in labels:
@@ -289,7 +290,8 @@ def _copied(value: Any) -> Any:  # noqa: ANN401  a node, or any of its fields
 
 class _Loader(BaseLoader):
     def __init__(self, files: Mapping[str, _File], rewrites: Mapping[str, list[Rewrite]]) -> None:
-        self._files, self._rewrites = files, rewrites
+        self._files = files
+        self._rewrites = rewrites
 
     def load(self, environment: Environment, name: str, _globals: object = None) -> CompiledTemplate:
         if name not in self._files:
@@ -361,7 +363,8 @@ class _Reference:
 
 def _references(tree: Tree, label: str) -> Iterator[_Reference]:
     for node in tree.references:
-        place, given = f"{label}:{node.lineno}", getattr(node, "template", None)
+        place = f"{label}:{node.lineno}"
+        given = getattr(node, "template", None)
         is_base = isinstance(node, nodes.Extends)
         hint = f"; {_EXTEND_SHIPPED}" if is_base else ""
         items = given.items if isinstance(given, nodes.List | nodes.Tuple) else [given]
@@ -387,7 +390,8 @@ def _check_references(file: _File, files: Mapping[str, _File], absent: Mapping[s
         if each.is_base and each.name in files and files[each.name].label == file.label:
             raise TemplateError(f"{each.place}: {each.name} is this file itself; {_EXTEND_SHIPPED}")
         if each.name not in files and not each.is_optional:
-            why, hint = absent.get(each.name, "is not there"), f"; {_EXTEND_SHIPPED}" if each.is_base else ""
+            why = absent.get(each.name, "is not there")
+            hint = f"; {_EXTEND_SHIPPED}" if each.is_base else ""
             if not each.name.startswith(SHIPPED_PREFIX):
                 why += "; it has to be in the folder of proxy.template_file"
             raise TemplateError(f"{each.place}: {each.name} {why}{hint}")
@@ -395,7 +399,8 @@ def _check_references(file: _File, files: Mapping[str, _File], absent: Mapping[s
 
 def _bases(name: str, files: Mapping[str, _File]) -> list[str]:
     """Return the names of the files that a file extends, directly or through others."""
-    found, pending = list[str](), [name]
+    found = list[str]()
+    pending = [name]
     while pending:
         file = files[pending.pop()]
         for each in _references(file.tree, file.label):

@@ -321,7 +321,8 @@ def _read(sections: Iterable[tuple[int, Section]]) -> _Text:
     """Read sections, each with the number of its first line."""
     found = _Text()
     for line, proxy in (each for number, section in sections for each in section.lines(number)):
-        section, words = line.section, tuple(line.words)
+        section = line.section
+        words = tuple(line.words)
         if words[0] == "server":
             words = (*words[:3], *proxy.certain_defaults, *words[3:])
         server_or_socket = _Line(line.number, line.text, words, line.is_conditional) if len(words) > 2 else None

@@ -91,7 +91,8 @@ PROBE = "0123456789abcdef"
 """A structure that no real text has, to test that a template writes it unchanged."""
 
 
-_EMPTY_PARSER, _SAMPLED_PARSER = ConfigParser(), ConfigParser()
+_EMPTY_PARSER = ConfigParser()
+_SAMPLED_PARSER = ConfigParser()
 _SAMPLE_NAMES = frozenset(each.name for each in SAMPLES)
 
 
@@ -283,7 +284,8 @@ def _defaults_name(service: ServiceSettings) -> str:
 
 def static_ids(endpoints: Iterable[str]) -> dict[str, int]:
     """Return ids that depend on each endpoint alone, since an id is a server's place on the ring of `sticky`."""
-    ids, taken = {}, {WAIT_SERVER_ID}
+    ids = {}
+    taken = {WAIT_SERVER_ID}
     for endpoint in sorted(endpoints):
         name = static_name(endpoint)
         place = free_id(name, lambda _: True) % RING_POSITIONS
@@ -323,7 +325,8 @@ def related(services: Sequence[ServiceView]) -> tuple[ServiceView, ...]:
     waiting = {each.name for each in services if each.wait_for_server_s}
 
     def told(service: ServiceView) -> ServiceView:
-        has_canary, main_waits = service.name in with_canary, (service.canary_of or service.name) in waiting
+        has_canary = service.name in with_canary
+        main_waits = (service.canary_of or service.name) in waiting
         is_known = (service.has_canary, service.main_waits) == (has_canary, main_waits)
         return service if is_known else changed(service, has_canary=has_canary, main_waits=main_waits)
 

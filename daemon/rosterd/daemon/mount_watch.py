@@ -21,7 +21,8 @@ class MountWatch:
 
     def __init__(self, edits: Edits, referenced: FileTracker) -> None:
         self.stale: tuple[mounts.StaleMount, ...] = ()
-        self._edits, self._referenced = edits, referenced
+        self._edits = edits
+        self._referenced = referenced
         self._mounted = mounts.MountedFiles()
         self._reader = FileReader()
         self._last_input: tuple[tuple[Path, ...], bytes] | None = None

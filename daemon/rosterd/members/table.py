@@ -311,7 +311,8 @@ def describe_update(old: Member | Quarantined | None, new: Member | Quarantined 
         return "parses again"
     words = [] if old.address == new.address else [f"address {old.address} to {new.address}"]
     for key in sorted(old.tags.keys() | new.tags.keys()):
-        before, after = old.tags.get(key), new.tags.get(key)
+        before = old.tags.get(key)
+        after = new.tags.get(key)
         if before != after:
             words.append(f"tag {key} {_from_to(before, after)}")
     return ", ".join(words)

@@ -107,7 +107,8 @@ class Tally:
     ended: Mapping[ServerKey, Sample] = field(default_factory=dict)
 
     def after(self, pid: int, counters: Mapping[ServerKey, Counters]) -> Tally:
-        accounts, ended = dict[ServerKey, _Account](), dict[ServerKey, Sample]()
+        accounts = dict[ServerKey, _Account]()
+        ended = dict[ServerKey, Sample]()
         for key, now in counters.items():
             known = self.accounts.get(key) if pid == self.pid else None
             if known is None or now.sent < known.last.sent:

@@ -48,7 +48,8 @@ class Generation:
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Generation):
             return NotImplemented
-        one, two = (self.structure, self.since), (other.structure, other.since)
+        one = (self.structure, self.since)
+        two = (other.structure, other.since)
         return one == two and self.servers_digest == other.servers_digest
 
     def __hash__(self) -> int:
@@ -170,7 +171,8 @@ def _as_text(total: int) -> str:
 
 
 def _row(service: str, server: Server | RunningServer, unweighted: frozenset[str]) -> _Row:
-    state, weight = server.state, server.weight
+    state = server.state
+    weight = server.weight
     if isinstance(server, RunningServer) and server.standby:
         weight = 1
     if state is AdminState.DRAIN and weight == 0:

@@ -138,7 +138,8 @@ def changed_keys(before: Mapping[K, object], after: Mapping[K, object]) -> froze
     keys = _keys_of_changes(before, after)
     if keys is not None:
         return frozenset(key for key in keys if before.get(key, _ABSENT) is not after.get(key, _ABSENT))
-    old, new = plain(before), plain(after)
+    old = plain(before)
+    new = plain(after)
     changed = set(compress(new, map(is_not, map(old.get, new, repeat(_ABSENT)), new.values())))  # no loop of Python
     if len(old) + sum(1 for key in changed if key not in old) > len(new):
         changed |= old.keys() - new.keys()
@@ -156,7 +157,8 @@ def _keys_of_changes(one: Mapping[K, Any], other: Mapping[K, Any]) -> frozenset[
     for newer, older in (other, one), (one, other):
         if type(newer) is Layered and (keys := newer.keys_since(older)) is not None:
             return keys
-    (below, changes), (other_below, other_changes) = _layers(one), _layers(other)
+    (below, changes) = _layers(one)
+    (other_below, other_changes) = _layers(other)
     return frozenset((*changes, *other_changes)) if below is other_below else None
 
 

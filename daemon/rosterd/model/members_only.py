@@ -35,10 +35,12 @@ class MembersOnly:
     def of(self, running: Running, static: Iterable[ServerKey]) -> Running:
         if not (keys := frozenset(static)):
             return running
-        last, observed = self._last, running.backends
+        last = self._last
+        observed = running.backends
         if keys is last.static and observed is last.observed:
             return replace(running, backends=last.of_members)
-        static_by_service, of_members = last.static_by_service, dict(last.of_members)
+        static_by_service = last.static_by_service
+        of_members = dict(last.of_members)
         changed = changed_keys(last.observed, observed)
         if keys is not last.static and keys != last.static:
             changed |= {service for service, _ in keys ^ last.static}

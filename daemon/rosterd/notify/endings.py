@@ -95,7 +95,8 @@ def _panic(finding: Finding, service: schema.Service, _: Evidence) -> Ending:
 
 
 def _degraded(finding: Finding, service: schema.Service, seen: Evidence) -> Ending:
-    name, since = finding.subject, seen.responses.get(finding.subject, NOTHING)
+    name = finding.subject
+    since = seen.responses.get(finding.subject, NOTHING)
     figures = f"{since.errors} of {counted(max(since.total, since.errors), 'request')} failed since then"
     if since.served >= MIN_GOOD_RESPONSES and since.ratio <= finding.error_limit:
         return _well(f"{name} responds well again; {figures}")
@@ -211,7 +212,8 @@ def _certificate(finding: Finding, seen: Evidence) -> Ending:
 
 
 def _acme(finding: Finding, seen: Evidence) -> Ending | None:
-    acme, name = seen.status.get("acme"), finding.subject
+    acme = seen.status.get("acme")
+    name = finding.subject
     if acme is None:
         return _other("automatic certificates are switched off")
     if acme["error"]:

@@ -31,7 +31,8 @@ class Evidence:
     def of(cls, survey: Survey, responses: Mapping[str, Sample], watched_files: Container[str]) -> Evidence:
         overview, status, problems = survey
         report = overview.report
-        members, running = report.table.entries, report.running.backends if report.running else {}
+        members = report.table.entries
+        running = report.running.backends if report.running else {}
         return cls(status, problems, members, overview.servers_in, responses, watched_files, running)
 
     @cached_property

@@ -24,7 +24,8 @@ PAUSES_BEFORE_END: Final = 3
 
 FLAPPING_SPELLS: Final = 3
 """From this many spells on, they add up to `after_s`."""
-PERSISTENT_SPELLS, PERSISTENT_S = 10, 1800.0
+PERSISTENT_SPELLS = 10
+PERSISTENT_S = 1800.0
 """So many spells over so long a time are news, however short each is."""
 
 FOUND_AGAIN_WITHIN_S: Final = 120.0
@@ -222,7 +223,8 @@ def _observed(before: Mapping[Key, Incident], seen: Observation, after_s: float)
 
 
 def _not_found(incident: Incident, seen: Observation) -> Incident:
-    key, lasting = incident.latest.finding.key, replace(incident.latest, ended_at=None)
+    key = incident.latest.finding.key
+    lasting = replace(incident.latest, ended_at=None)
     if key in seen.muted:
         return Incident(lasting, announced=incident.announced, was_muted=True, names=incident.names)
     if not seen.is_complete:

@@ -61,7 +61,9 @@ class Messenger:
     def __init__(
         self, balancer: BalancerAccess, store: Store, writers: StateWriters, clock: Callable[[], float]
     ) -> None:
-        self._balancer, self._store, self._clock = balancer, store, clock
+        self._balancer = balancer
+        self._store = store
+        self._clock = clock
         self._started_at = clock()
         self._known_name = ""
         self._receivers = Receivers()
@@ -117,7 +119,8 @@ class Messenger:
         seen = observation_of(self._evidence, self._incidents, elapsed_s, time.time())
         if self._is_starting and not seen.is_complete:
             return
-        before, after_s = self._incidents, self._balancer.settings().after_s
+        before = self._incidents
+        after_s = self._balancer.settings().after_s
         self._incidents, news = advance(before, seen, after_s)
         # This question goes through all members, and its answer can only hold news back.
         if news and self._balancer.has_fresh_failure():
@@ -160,7 +163,8 @@ class Messenger:
     # --- the heartbeat ----------------------------------------------------------------------------------------------
 
     async def _send_heartbeats(self) -> None:
-        due_at, last_error = 0.0, ""
+        due_at = 0.0
+        last_error = ""
         while True:
             await self._tick()
             receiver = self._receivers.of_heartbeat
@@ -179,7 +183,9 @@ class Messenger:
     # --- the URLs ---------------------------------------------------------------------------------------------------
 
     async def _follow_receivers(self) -> None:
-        reader, last_read, check_again_at = FileReader(), None, 0.0
+        reader = FileReader()
+        last_read = None
+        check_again_at = 0.0
         while True:
             try:
                 read = await reader.run(partial(read_receivers, self._balancer.settings()))
@@ -187,7 +193,8 @@ class Messenger:
                 read = Receivers(mistakes=(f"the files that [notify] names: {error}",))
             if read != last_read or (self._receivers.mistakes and self._clock() >= check_again_at):
                 self._take(await checked_by_apprise(read))
-                last_read, check_again_at = read, self._clock() + CHECK_AGAIN_S
+                last_read = read
+                check_again_at = self._clock() + CHECK_AGAIN_S
             await self._tick(READ_URLS_EVERY_S)
 
     def _take(self, found: Receivers) -> None:

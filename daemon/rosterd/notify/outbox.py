@@ -12,7 +12,8 @@ from typing import Final
 
 from rosterd.notify.incidents import Notice
 
-FIRST_RETRY_S, MAX_RETRY_S = 5.0, 120.0
+FIRST_RETRY_S = 5.0
+MAX_RETRY_S = 120.0
 MAX_ENDS: Final = 200
 """Only the newest ends of problems wait, or the outbox of a dead receiver would grow without limit."""
 

@@ -74,7 +74,9 @@ async def checked_by_apprise(read: Receivers) -> Receivers:
     if not read.of_messages:
         return read
     results = await sender.check([each.url for each in read.of_messages])
-    usable, mistakes, misread = [], [], []
+    usable = []
+    mistakes = []
+    misread = []
     for receiver, result in zip(read.of_messages, results, strict=True):
         if not result.error or result.is_cut_short:  # an overloaded machine must not lose its messages
             usable.append(receiver)
@@ -134,7 +136,8 @@ def _typing_mistake(url: str) -> str:
 
 
 def _sort_out(judged: Iterable[tuple[Receiver, str]]) -> tuple[list[Receiver], list[str]]:
-    usable, mistakes = [], []
+    usable = []
+    mistakes = []
     for receiver, mistake in judged:
         if mistake:
             mistakes.append(f"{receiver.place}: {mistake}")

@@ -79,7 +79,8 @@ async def _communicate(request: bytes, lines: list[bytes]) -> int:
     # A library's warning or traceback may quote a URL.
     process = await asyncio.create_subprocess_exec(*command, stdin=PIPE, stdout=PIPE, stderr=DEVNULL, env=environment)
     try:
-        stdin, stdout = cast("asyncio.StreamWriter", process.stdin), cast("asyncio.StreamReader", process.stdout)
+        stdin = cast("asyncio.StreamWriter", process.stdin)
+        stdout = cast("asyncio.StreamReader", process.stdout)
         stdin.write(request)
         stdin.close()
         while (line := await stdout.readline()).endswith(b"\n"):

@@ -133,12 +133,14 @@ def _address_copies_singly(service: NotifyBase) -> None:
     if isinstance(service, NotifyEmail):
         copies = (service.cc | service.bcc) - {address for _, address in service.targets}
         service.targets += [(False, address) for address in sorted(copies)]
-        service.cc, service.bcc = set(), set()
+        service.cc = set()
+        service.bcc = set()
 
 
 def _track_recipients(service: NotifyBase, url: str, skipped: Collection[str]) -> None:
     """Extend the two methods by which Apprise's own retries spare a recipient, so that they outlast this process."""
-    was_delivered, mark = service.is_delivered, service.mark_delivered
+    was_delivered = service.is_delivered
+    mark = service.mark_delivered
 
     def id_of(key: object) -> str:
         return hashlib.sha256(repr((url, key)).encode()).hexdigest()[:12]

@@ -17,7 +17,8 @@ _LEVELS: Final[tuple[Literal["info", "warning", "failure"], ...]] = ("info", "wa
 MAX_TEXTS: Final = 3
 """Further problems of one kind are only named."""
 MAX_NAMED: Final = 10
-MAX_TITLE, MAX_LINE = 120, 400
+MAX_TITLE = 120
+MAX_LINE = 400
 
 _LOOKALIKES: Final = str.maketrans(
     {

@@ -94,7 +94,8 @@ class Pacer:
                 self._result = tuple(updated)
                 self._rates = rates
                 return self._result
-        self._limits, self._last_backends = limits, backends
+        self._limits = limits
+        self._last_backends = backends
         self._result = paced(backends, services, max_checks_per_s, unpaced, before)
         self._rates = list(map(_checks_per_s, self._result, services, repeat(unpaced)))
         self._is_slowed = any(each.check_interval_factor > 1 for each in self._result)

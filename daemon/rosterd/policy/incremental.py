@@ -152,7 +152,8 @@ def _backends_of(past: Past, ports: Ports) -> tuple[list[Backend], dict[str, InU
 def _continues_past(past: Past, view: PolicyInput, edited: set[str]) -> bool:
     """Return whether the input continues the past decision, and nothing has changed that affects all servers."""
     before = past.view
-    old_static, static = before.template_servers, view.template_servers
+    old_static = before.template_servers
+    static = view.template_servers
     return (
         view.served is past.decision.lines
         and not view.tracked_services

@@ -90,7 +90,8 @@ class EndpointHistory:
 def _changed_places(before: ServersByBackend, lines: ServersByBackend) -> Iterator[tuple[Place, Server | None]]:
     """Yield the endpoints that changed servers had, with None, and then those that they have now."""
     for service in changed_keys(before, lines):
-        old, new = before.get(service, {}), lines.get(service, {})
+        old = before.get(service, {})
+        new = lines.get(service, {})
         changed = changed_keys(old, new)
         for servers in old, new:
             for name in changed:

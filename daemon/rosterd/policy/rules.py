@@ -171,7 +171,8 @@ class AddressRules:
             if target.is_loopback:
                 return OUTSIDE_NETWORKS, f"address {_shown(address)} is loopback, which policy.networks does not name"
             return None
-        version, number = address.version, int(address)
+        version = address.version
+        number = int(address)
         if any(version == each and number & mask == first for each, first, mask in self.networks):
             return None
         return OUTSIDE_NETWORKS, f"address {address} is in none of policy.networks"
@@ -510,9 +511,11 @@ def with_ids(
 
 def free_id(name: str, is_free: Callable[[int], bool], place: int | None = None) -> int:
     """Return the first free id from the hash of the name on. With a `place` on the ring, only ids there are tried."""
-    number, step = _hash(name) % LARGEST_ID + 1, 1
+    number = _hash(name) % LARGEST_ID + 1
+    step = 1
     if place is not None:
-        number, step = number - number % RING_POSITIONS + place, RING_POSITIONS
+        number = number - number % RING_POSITIONS + place
+        step = RING_POSITIONS
     while not (number and is_free(number)):
         number = (number + step) % (LARGEST_ID + 1)
     return number
@@ -608,7 +611,8 @@ class Rules:
 
     def _count_healthy(self, service: ServiceSettings, enough: int) -> int:
         """Count up to `enough` healthy servers that keep their traffic: one query may drain both sides."""
-        name, view = service.name, self.view
+        name = service.name
+        view = self.view
         members = (each for each in view.served.get(name, {}) if self._wants_traffic(name, each))
         names = chain(map(static_name, service.static_servers), members)
         healthy = (each for each in names if view.answering.get((name, each)))

@@ -133,7 +133,8 @@ async def _pipe() -> AsyncIterator[tuple[asyncio.StreamReader, BinaryIO]]:
     end. That never happens without a reader, or while another process holds the pipe open.
     """
     read_descriptor, write_descriptor = os.pipe()
-    read_end, write_end = os.fdopen(read_descriptor, "rb"), os.fdopen(write_descriptor, "wb")
+    read_end = os.fdopen(read_descriptor, "rb")
+    write_end = os.fdopen(write_descriptor, "wb")
     stream = asyncio.StreamReader()
     loop = asyncio.get_running_loop()
     with write_end:

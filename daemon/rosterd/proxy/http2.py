@@ -10,8 +10,14 @@ import re
 from collections.abc import Mapping
 
 _PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-_HEADERS, _RST_STREAM, _SETTINGS = 1, 3, 4
-_ACK, _END_STREAM, _END_HEADERS, _PADDED, _PRIORITY = 1, 1, 4, 8, 32
+_HEADERS = 1
+_RST_STREAM = 3
+_SETTINGS = 4
+_ACK = 1
+_END_STREAM = 1
+_END_HEADERS = 4
+_PADDED = 8
+_PRIORITY = 32
 _MAX_FRAME = 16384
 
 _STATIC_STATUS = {0x88: 200, 0x89: 204, 0x8A: 206, 0x8B: 304, 0x8C: 400, 0x8D: 404, 0x8E: 500}
@@ -25,7 +31,9 @@ async def status_of(fields: Mapping[str, str], reader: asyncio.StreamReader, wri
     writer.write(_PREFACE + _frame(_SETTINGS, 0, 0, b"") + _frame(_HEADERS, _END_STREAM | _END_HEADERS, 1, block))
     while True:
         head = await reader.readexactly(9)
-        length, kind, flags = int.from_bytes(head[:3]), head[3], head[4]
+        length = int.from_bytes(head[:3])
+        kind = head[3]
+        flags = head[4]
         if length > _MAX_FRAME or kind == _RST_STREAM:
             raise ValueError("no response in HTTP/2")
         payload = await reader.readexactly(length)
@@ -43,7 +51,8 @@ def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
 
 
 def _string(text: str) -> bytes:
-    length, rest = [min(len(text), 127)], len(text) - 127
+    length = [min(len(text), 127)]
+    rest = len(text) - 127
     while rest >= 0:
         length.append(rest % 128 + 128 * (rest >= 128))
         rest = rest // 128 or -1

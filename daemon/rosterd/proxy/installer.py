@@ -209,7 +209,8 @@ class Installer:
 
     async def _reload(self, text: str, processes: Processes, *, for_files: bool) -> Applied:
         """Check and install the text, load it, and note which files the new worker has."""
-        before, referenced = self.file.read(), self.referenced
+        before = self.file.read()
+        referenced = self.referenced
         passed = None if for_files else self._just_passed(text)
 
         async def install(usable: str) -> tuple[str, Followed]:
@@ -276,7 +277,8 @@ class Installer:
         thread, and these checks pass: the reload shows whether HAProxy can start. The listeners are always checked, and
         never by a thread that may be late: its trial binds would take the ports from HAProxy.
         """
-        seen_by, shown_as = self.master.process_context(), self.file.path
+        seen_by = self.master.process_context()
+        shown_as = self.file.path
         needs = await asyncio.to_thread(needs_of, text)
         with suppress(FilesHang):
             await self._reader.run(partial(try_paths_and_rights, needs, seen_by, version, shown_as))
@@ -374,7 +376,8 @@ class Installer:
 
     async def _check(self, path: Path, text: str) -> _Passed:
         """Check the file at `path`, which holds `text`."""
-        started, self._passed = self._clock(), None
+        started = self._clock()
+        self._passed = None
         seen_by = self.master.process_context()
         directory = None if seen_by is None else seen_by.directory
         warnings = await self._checker.check(path, shown_as=self.file.path, directory=directory)

@@ -69,7 +69,9 @@ async def kept_health(
     `processes` are HAProxy's processes before the reload.
     """
     is_read = reads_server_state(text, str(file.server_state))
-    content, kept_down, backends = NO_HEALTH, 0, None
+    content = NO_HEALTH
+    kept_down = 0
+    backends = None
     try:
         if processes.workers and is_read:
             rows, kept_down, backends = await _carried_state(master, processes.workers[0], text, context)
@@ -90,7 +92,8 @@ async def kept_health(
 
 async def _carried_state(master: Master, worker: Worker, text: str, context: ReloadContext) -> CarriedState:
     ask = partial(master.ask_worker, worker)
-    running_text, new_text = without_copies(context.running_text), without_copies(text)
+    running_text = without_copies(context.running_text)
+    new_text = without_copies(text)
     old = Configuration(running_text, await read_environment(ask, running_text, new_text))
     new = Configuration(new_text, after_reload(running_text, old.environment, new_text))
     return await read_carried_state(ask, old, new, context.members, lookups=context.lookups, warm=context.warm)

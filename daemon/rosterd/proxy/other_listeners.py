@@ -103,7 +103,8 @@ def _meet(one: Endpoint, other: Endpoint) -> bool:
 
 def _running_balancer(proxy: ProxySettings, uid: int, version: Version) -> _Balancer | None:
     """Return None if this user cannot tell what the balancer listens on."""
-    file, master = ConfigFile(proxy.config_file, proxy.state_dir), listening_process(proxy.master_socket)
+    file = ConfigFile(proxy.config_file, proxy.state_dir)
+    master = listening_process(proxy.master_socket)
     try:
         texts = [text for text in (file.read_good(), file.read()) if text]
     except ConfigFileError:

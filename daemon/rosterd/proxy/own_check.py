@@ -174,7 +174,8 @@ async def _status_by_h2(
 
 async def _answers_tcp(check: CheckSettings, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bool:
     writer.write(check.send.encode())
-    answer, expected = b"", check.expect.encode()
+    answer = b""
+    expected = check.expect.encode()
     while expected not in answer:
         part = await reader.read(_MAX_ANSWER)
         if not part or len(answer) > _MAX_ANSWER:

@@ -137,7 +137,9 @@ class ProcessContext:
 def process_context_of(process: psutil.Process) -> ProcessContext:
     """Read the context of a process; psutil has no root directory, capabilities and namespaces."""
     home = _PROC / str(process.pid)
-    uids, gids, variables = _shown(process.uids), _shown(process.gids), _shown(process.environ)
+    uids = _shown(process.uids)
+    gids = _shown(process.gids)
+    variables = _shown(process.environ)
     return ProcessContext(
         # Without the right to read these links, its root is assumed to be the daemon's: few services have another one.
         root=home / "root" if _target(home / "root") else Path("/"),

@@ -152,7 +152,8 @@ class Master:
 
         It grows after a question that got no answer, and not after one that was refused at once.
         """
-        patience_s, time = _FIRST_PATIENCE_S, asyncio.get_running_loop().time
+        patience_s = _FIRST_PATIENCE_S
+        time = asyncio.get_running_loop().time
         while True:
             asked_at = time()
             yield replace(self, socket=replace(self.socket, deadline_s=min(patience_s, self.socket.deadline_s)))

@@ -42,7 +42,8 @@ class RunningRequest:
 
 async def running_requests(master: Master, servers: Collection[ServerKey]) -> list[RunningRequest]:
     """Return the HTTP requests of these servers, in old workers too. Raises `ProxyError`."""
-    processes, requests = await master.processes(), []
+    processes = await master.processes()
+    requests = []
     for worker in (*processes.workers, *processes.old_workers):
         listed = sessions_in(await master.socket.ask(by_master(SHOW_SESSIONS, worker.pid)))
         sessions = [session for session in listed if (session.service, session.server) in servers]

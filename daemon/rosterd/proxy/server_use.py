@@ -86,11 +86,13 @@ async def read_workers(
 
     A HAProxy that `is_outgoing` has only old workers. Raises `ProxyUnreachable` or `ProxyGarbled`.
     """
-    processes, found = await master.processes(), []
+    processes = await master.processes()
+    found = []
     for worker in (*processes.workers, *processes.old_workers):
         answer = await master.socket.ask(by_master(SHOW_SERVER_STAT, worker.pid))
         servers = tuple(each for each in _meant(answer, names, further) if not services or each.service in services)
-        is_old, unassigned = is_outgoing or worker in processes.old_workers, 0
+        is_old = is_outgoing or worker in processes.old_workers
+        unassigned = 0
         if is_old and any(each.is_open for each in servers):
             answer = await master.socket.ask(by_master(SHOW_OLD_WORKER, worker.pid))
             assigned = {session.connection for session in sessions_in(answer) if session.server}

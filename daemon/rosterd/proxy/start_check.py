@@ -301,7 +301,8 @@ def number_of(keyword: str, value: str) -> int | None:
 def _open_file_problems(needs: Needs, seen_by: ProcessContext) -> Iterator[tuple[Line, str]]:
     if not needs.is_strict:
         return
-    own, outer = needs.fd_hard_limit, seen_by.max_open_files
+    own = needs.fd_hard_limit
+    outer = seen_by.max_open_files
     for needed in needs.open_files:
         takes = f"it takes {needed.count} open files or more, and"
         if own is not None and needed.count > own:

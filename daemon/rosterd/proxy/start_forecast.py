@@ -58,7 +58,8 @@ def start_problems(
     text: str, proxy: ProxySettings, running: ProcessContext | None, version: Version, *, removes_sockets: bool = False
 ) -> list[tuple[Line, str]]:
     """Return each line for which HAProxy lacks a path or a right, and why. A mount that hangs blocks the caller."""
-    context, needs = running or _expected_context(proxy), needs_of(text)
+    context = running or _expected_context(proxy)
+    needs = needs_of(text)
     # The unit or the container makes the folders of rosterd's own sockets when it starts.
     made_later = {proxy.runtime_socket.parent, proxy.state_dir}
     needs = replace(

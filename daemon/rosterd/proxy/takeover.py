@@ -33,7 +33,8 @@ async def prepare(file: ConfigFile, offer: HAProxySocket) -> None:
     text = file.read() or ""
     if not reads_server_state(text, str(file.server_state)):
         return
-    ask, lookups = offer.ask_relay, NameLookups()
+    ask = offer.ask_relay
+    lookups = NameLookups()
     old = Configuration(text, await read_environment(ask, text))
     new = Configuration(text, at_start(text, os.environ))
     # The next daemon learns the members' manual states from HAProxy, so they are carried like all others.

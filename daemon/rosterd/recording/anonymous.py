@@ -306,7 +306,8 @@ def _moved(address: Address, key: bytes) -> Address:
 
 def _shuffled(address: Address, key: bytes) -> Address:
     """Map the second half of an address to another one, preserving the length of common prefixes."""
-    size, number = address.max_prefixlen, int(address)
+    size = address.max_prefixlen
+    number = int(address)
     result = number >> size // 2
     for place in range(size // 2 - 1, -1, -1):
         prefix = (number >> (place + 1)).to_bytes(16, "big")

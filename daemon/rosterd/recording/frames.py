@@ -67,7 +67,8 @@ class FrameEncoder:
         self._last = None
 
     def frame(self, moment: TimedDecision) -> Frame:
-        last, values = self._last or {}, _values(moment)
+        last = self._last or {}
+        values = _values(moment)
         frame: Frame = {"at": moment.now, "time": moment.time, "is_whole": self._last is None, "set": {}, "gone": {}}
         for section, after in values.items():
             new, gone = _differences(last.get(section, {}), after, _ENCODERS.get(section, _identity))
@@ -81,9 +82,11 @@ class FrameEncoder:
 
 def _differences(before: _Values, after: _Values, encode: Callable[[Any], Json]) -> tuple[dict[str, Json], list[str]]:
     """Return the values that are new or different, as JSON, and the keys that are gone."""
-    new, gone = {}, []
+    new = {}
+    gone = []
     for service in sorted(changed_keys(before, after)):
-        old, now = before.get(service, {}), after.get(service, {})
+        old = before.get(service, {})
+        now = after.get(service, {})
         changed = {_key(key) if service == "" else f"{service}/{key}": key for key in changed_keys(old, now)}
         for name in sorted(changed):
             key = changed[name]
@@ -97,7 +100,8 @@ def _differences(before: _Values, after: _Values, encode: Callable[[Any], Json])
 def _values(moment: TimedDecision) -> Mapping[str, _Values]:
     """Return the values by section, service and key; nothing is converted yet."""
     outcome = moment.outcome
-    view, decision = outcome.view, outcome.decision
+    view = outcome.view
+    decision = outcome.decision
     answered = view.answered
     sections: Mapping[str, Mapping[Any, object]] = {
         "members": outcome.table.entries,
@@ -247,7 +251,8 @@ def inputs_of(state: State, now: float) -> Inputs:
     def pairs(section: str) -> Iterable[tuple[ServerKey, Json]]:
         return ((_pair(key), value) for key, value in state.get(section, {}).items())
 
-    facts, settings = state["facts"], state["settings"]
+    facts = state["facts"]
+    settings = state["settings"]
     template_servers: dict[str, dict[str, int | None]] = {}
     for (service, name), number in pairs("template_servers"):
         template_servers.setdefault(service, {})[name] = number

@@ -102,8 +102,10 @@ def _is_same(old: Difference | None, new: Difference) -> bool:
 def _differences(
     state: State, lines: ServersByBackend, reasons: Mapping[ServerKey, str], time: str
 ) -> Iterator[Difference]:
-    recorded, now = _flat(lines_of(state, "decided")), _flat(lines)
-    known, declared = state.get("why", {}), state["settings"].get("declared", ())
+    recorded = _flat(lines_of(state, "decided"))
+    now = _flat(lines)
+    known = state.get("why", {})
+    declared = state["settings"].get("declared", ())
     for key in sorted(recorded.keys() | now.keys()):
         before = _in_words(recorded.get(key), known.get("/".join(key), ""))
         after = _in_words(now.get(key), reasons.get(key, ""))

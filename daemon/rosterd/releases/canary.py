@@ -71,7 +71,8 @@ class Trial:
 
         `unpaired` are the other requests of a sticky main service. They too stand in for it after a switch.
         """
-        full, filling = self.recent[0], total((self.recent[1], old, unpaired))
+        full = self.recent[0]
+        filling = total((self.recent[1], old, unpaired))
         recent = (filling, NOTHING) if filling.total >= RECENT else (full, filling)
         if release != self.release:
             return Trial(release, recent)

@@ -50,7 +50,8 @@ class Comparison:
     evidence: float = 0.0
 
     def __add__(self, other: Comparison) -> Comparison:
-        new, old = total((self.new, other.new)), total((self.old, other.old))
+        new = total((self.new, other.new))
+        old = total((self.old, other.old))
         return Comparison(new, old, self.compared + other.compared, self.evidence + other.evidence)
 
     def __str__(self) -> str:
@@ -119,7 +120,8 @@ class Batches:
     old: Sample = NOTHING
 
     def after(self, new: Sample, old: Sample) -> Batches:
-        new, old = total((self.new, new)), total((self.old, old))
+        new = total((self.new, new))
+        old = total((self.old, old))
         if new.total and old.total:
             return Batches(self.closed + Comparison.of(new, old))
         return Batches(self.closed, new, old)

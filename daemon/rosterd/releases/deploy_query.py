@@ -41,7 +41,8 @@ _IDENTITIES: Final = re.compile(rf"([\w-]{{{IDENTITY_LENGTH}}}){{0,{MAX_REPLICAS
 
 def fields_of(switch: Switch) -> list[object]:
     """Return a switch as a list, since names of fields would take the room of members."""
-    old, new = "".join(sorted(switch.old)), "".join(sorted(switch.new))
+    old = "".join(sorted(switch.old))
+    new = "".join(sorted(switch.new))
     options = int(switch.falls_back), int(switch.is_watched), int(switch.holds_requests)
     for_verdict = int(switch.is_rollback), switch.watch_s, "".join(sorted(switch.closes))
     head = switch.id, switch.name, switch.holder, switch.owner, int(switch.phase)
@@ -207,7 +208,9 @@ def _text(value: str) -> str:
 
 def _numbers_of(verdict: Verdict) -> list[int]:
     """These are in the places that 0.4.0 reads. It gets no refusals, which it would judge by its own rule."""
-    new, old, rescued = verdict.new, verdict.old, verdict.got.get(Outcome.RESCUED, 0)
+    new = verdict.new
+    old = verdict.old
+    rescued = verdict.got.get(Outcome.RESCUED, 0)
     return [new.served, 0, new.errors, 0, 0, int(verdict.expects_requests), 0, 0, 0, rescued, old.total, old.errors]
 
 

@@ -108,7 +108,8 @@ def paused(seconds: float, held: Sequence[int | None], waiting: int, verdict: Ve
 def visitors_got(verdict: Verdict) -> str:
     parts = []
     for outcome in Outcome:
-        number, example = verdict.got.get(outcome, 0), verdict.notes.examples.get(outcome)
+        number = verdict.got.get(outcome, 0)
+        example = verdict.notes.examples.get(outcome)
         words = f"{number} {'rescued by the old version' if outcome is Outcome.RESCUED else outcome}"
         parts.append(f"{words} ({example})" if number and example else words)
     return f"requests: {', '.join(parts)}"

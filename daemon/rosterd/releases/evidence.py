@@ -111,7 +111,8 @@ class History:
         return counts
 
     def _answers(self, service: str, ids: Container[int]) -> dict[str, Answered]:
-        prefix, answers = f"{service}/", {}
+        prefix = f"{service}/"
+        answers = {}
         for key in self.counts:
             event = event_in(key.removeprefix(prefix)) if key.startswith(prefix) else None
             if isinstance(event, Answered) and event.server in ids:
@@ -125,7 +126,8 @@ class History:
             self._grown_at[key] = self._readings
         for oldest in list(self.counts)[:-MAX_HISTORY]:
             del self.counts[oldest], self._grown_at[oldest]
-        self._pid, self._table = pid, table
+        self._pid = pid
+        self._table = table
 
 
 @dataclass(slots=True)
@@ -217,7 +219,8 @@ class Record:
         if is_error(status) != is_error(self.status):
             self.misses = 0
         self.misses += number
-        self.status, self.missed_at = status, now
+        self.status = status
+        self.missed_at = now
 
 
 @dataclass(slots=True)

@@ -60,7 +60,8 @@ class Cost:
         if self.waiting and not is_same_worker:
             self.is_complete = False
         last = self._last if is_same_worker and self._last is not None else counters
-        self._last, self.waiting = counters, 0
+        self._last = counters
+        self.waiting = 0
         for (service, name), now in counters.items():
             before = last.get((service, name), Counters())
             errors = max(0, now.status_5xx - before.status_5xx)

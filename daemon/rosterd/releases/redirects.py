@@ -68,7 +68,8 @@ def _commonest_new_target(pages: Mapping[Route, Record]) -> tuple[str, list[Rout
     """Return the place to which the most pages lead users, and those pages. What both versions do is left out."""
     routes_by_target: dict[str, list[Route]] = {}
     for route, record in pages.items():
-        new, old = record.new.to_users, record.old.to_users
+        new = record.new.to_users
+        old = record.old.to_users
         for target in new.targets:
             if target not in old.targets or not new.delivered:
                 routes_by_target.setdefault(target, []).append(route)

@@ -49,7 +49,8 @@ def engines_in(
     words: Iterable[str], *, has_failed: bool = False, is_interrupted: bool = False, is_approved: bool = False
 ) -> Engines:
     """Raises ValueError. Fields that a later script appends are ignored."""
-    containers, lost = [], set()
+    containers = []
+    lost = set()
     # Docker's client 29 prints these two words as the address of a stopped container.
     for word in " ".join(words).replace("invalid IP", "").split():
         match word.split(","):

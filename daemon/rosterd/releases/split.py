@@ -45,7 +45,8 @@ def at_random(service: str, weights: Mapping[str, int]) -> Steering:
     if len(names) <= MAX_LOTS:
         number = drawn_from = MAX_LOTS - MAX_LOTS % len(names)
     else:
-        number, drawn_from = MAX_LOTS, SPARE_LOTS * len(names)
+        number = MAX_LOTS
+        drawn_from = SPARE_LOTS * len(names)
     owners = (names[bisect_right(limits, (lot + 0.5) * limits[-1] / number)] for lot in range(number))
     lots = ((f"{lot}{SPLIT}/{service}", f"/{name}") for lot, name in enumerate(owners))
     return Steering(entries=(*lots, (f"{service}{LOTS}", f"{drawn_from}/"), (f"{USES}split", "/")))
@@ -67,9 +68,11 @@ class Responses:
     _table: Mapping[str, int] = field(default_factory=dict)
 
     def take(self, reading: Reading) -> None:
-        is_first, table = reading.pid != self.tally.pid, reading.tables.get(TABLE)
+        is_first = reading.pid != self.tally.pid
+        table = reading.tables.get(TABLE)
         self.by_path = None if table is None else increases(table if is_first else self._table, table)
-        self.tally, self._table = self.tally.after(reading.pid, reading.counters), table or {}
+        self.tally = self.tally.after(reading.pid, reading.counters)
+        self._table = table or {}
 
     def of(self, servers: Container[ServerKey]) -> Sample:
         return total(sample for key, sample in self.tally.ended.items() if key in servers)
@@ -88,7 +91,8 @@ class Pairs:
         counted = responses.of(new), responses.of(old)
         if responses.by_path is None:
             return counted
-        paths, has_errors = set[str](), False
+        paths = set[str]()
+        has_errors = False
         for key, number in responses.by_path.items():
             service, server, path, kind = key.split("/")
             if (service, server) in new or (service, server) in old:

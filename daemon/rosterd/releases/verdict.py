@@ -71,7 +71,8 @@ class Verdict:
         )
 
     def __str__(self) -> str:
-        new, old = self.new, self.old
+        new = self.new
+        old = self.old
         return f"{new.errors} of {new.total} requests failed, against {old.errors} of {old.total} with the old version"
 
     @property
@@ -124,7 +125,9 @@ class _Troubles:
 
 
 def _troubles_in(evidence: Evidence, switch: Switch, now: float) -> _Troubles:
-    closed, unwanted, unanswered = {}, {}, {}
+    closed = {}
+    unwanted = {}
+    unanswered = {}
     for route, record in evidence.routes.items():
         if record.misses and _is_closed(route, record):
             closed[route] = record
@@ -257,7 +260,9 @@ def _refused_without_routes(evidence: Evidence, switch: Switch, now: float) -> I
     """If HAProxy counts no routes, refusals count only in the place of visits that were due. A bot's come on top."""
     if evidence.routes or evidence.switched_at is None or switch.is_rollback or switch.closes:
         return
-    seconds, served, refused = now - evidence.switched_at, evidence.got[Outcome.SERVED], evidence.got[Outcome.REFUSED]
+    seconds = now - evidence.switched_at
+    served = evidence.got[Outcome.SERVED]
+    refused = evidence.got[Outcome.REFUSED]
     missing = round(seconds * evidence.usual.served_per_s) - served
     finding = f"{refused} of {refused + served} requests were refused"
     if refuses_most(min(refused, missing), served) and seconds * evidence.usual.visits_per_s >= FEW:

@@ -41,7 +41,8 @@ def _with_tls_name(service: Mapping[str, object], mains: Mapping[str, Mapping[st
     main = mains.get(str(service["canary_of"])) if service.get("canary_of") else None
     if main is None or not isinstance(tls, Mapping) or tls.get("name") or tls.get("ca_file"):
         return service
-    main_tls, hosts = main.get("server_tls"), main.get("hosts")
+    main_tls = main.get("server_tls")
+    hosts = main.get("hosts")
     names = [main_tls.get("name") if isinstance(main_tls, Mapping) else None]
     names += hosts if isinstance(hosts, list | tuple) else ()
     name = next((each for each in names if isinstance(each, str) and "*" not in each), None)

@@ -140,7 +140,8 @@ class Settlement:
         return Source(tuple(self.services.values()), ordered, permits.fences)
 
     def _error(self, objection: Objection, declarers: Declarers) -> ServiceError:
-        role, refusal = objection.service, objection.refusal
+        role = objection.service
+        refusal = objection.refusal
         members = declarers.members_with(objection.offer)
         bars = objection.is_total and role in self.services
         spared = declarers.with_server(role, members)
@@ -171,14 +172,16 @@ def settle(
         if turn.claims == claims:
             break
         claims = turn.claims
-    services, unprotected = {}, {}
+    services = {}
+    unprotected = {}
     for role, claim in sorted(claims.items()):
         if _is_built(role, claim, last):
             services[role] = last.services[role]
         elif isinstance(service := permits.service(role, claim.request), DeclaredService):
             found = permits.protected(service, claim.protection)
             if isinstance(found, Refusal):
-                services[role], unprotected[role] = service, found
+                services[role] = service
+                unprotected[role] = found
             else:
                 services[role] = found
     built = {role: claims[role] for role in services}
@@ -262,7 +265,8 @@ class _Turn:
         self.claims = dict(claims)
         self.objections: list[Objection] = []
         self.bids: list[Bid] = []
-        self._permits, self._now = permits, now
+        self._permits = permits
+        self._now = now
         self._owners = _Owners()
         for role, claim in claims.items():
             self._owners.add(role, claim)
@@ -401,7 +405,9 @@ class _Turn:
             if refusal := _misfit(role, claim, request, len(with_request)) or self._clash(role, request, protection):
                 refused.append(Objection(role, offer, refusal))
             else:
-                granted[offer], claimed, protection = request, with_request, protection | request.protection
+                granted[offer] = request
+                claimed = with_request
+                protection = protection | request.protection
         return granted, refused
 
     def _clash(self, role: str, request: Request, present: Protection) -> Refusal | None:

@@ -109,7 +109,8 @@ class Declarers:
 
     def unknown_servers(self, role: str) -> tuple[str, ...]:
         """Return the servers of a role whose members' tags are not known."""
-        entries, others = self._table.entries, self._members_in(role).difference(self._offers.get(role, ()))
+        entries = self._table.entries
+        others = self._members_in(role).difference(self._offers.get(role, ()))
         known = {name for name in others if name in entries and isinstance(entries[name].subject, Member)}
         return tuple(sorted(others - known))
 
@@ -137,7 +138,9 @@ class Declarers:
         roles.update([part for part, role in known_parts.items() if role in roles])
         for service in changed_keys(self._served, served):
             self._serving.pop(service, None)
-        self._table, self._served, self._parts = table, served, parts or {}
+        self._table = table
+        self._served = served
+        self._parts = parts or {}
         found = {role: self._demand_of(role) for role in roles}
         if any(demand != self.demands.get(role, NO_DEMAND) for role, demand in found.items()):
             self.demands = {role: each for role, each in {**self.demands, **found}.items() if each != NO_DEMAND}
@@ -170,7 +173,8 @@ class Declarers:
     def _demand_of(self, role: str) -> Demand:
         self._drop_departed(role)
         origins = frozenset(self._offers.get(role, {}).values())
-        lines, members = self._members_in(role), self._offers.get(self._parts.get(role, role), {})
+        lines = self._members_in(role)
+        members = self._offers.get(self._parts.get(role, role), {})
         served: set[Offer | None] = {members[name].offer for name in lines if name in members}
         if self.unknown_servers(role):
             served.add(None)
@@ -178,7 +182,8 @@ class Declarers:
 
     def _drop_departed(self, role: str) -> None:
         services = [role, *(part for part, of in self._parts.items() if of == role)]
-        entries, offers = self._table.entries, self._offers.pop(role, {})
+        entries = self._table.entries
+        offers = self._offers.pop(role, {})
         for name in offers.keys() - {name for service in services for name in self._members_in(service)}:
             if entries[name].status is not Status.ALIVE:
                 del offers[name]

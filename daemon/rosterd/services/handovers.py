@@ -40,7 +40,8 @@ def with_history(claims: Claims, served: Mapping[str, Collection[str]], answerin
 def possible_handovers(settlement: Settlement, deleted: Container[str], closed: Container[str]) -> Iterator[Handover]:
     """Yield the handovers that lack only the successor's health check. The `closed` services are in maintenance."""
     for bid in settlement.bids:
-        owner, successor = settlement.claims.get(bid.owner), settlement.claims.get(bid.service)
+        owner = settlement.claims.get(bid.owner)
+        successor = settlement.claims.get(bid.service)
         if owner is None or bid.owner in closed or (successor is not None and not successor.is_for(bid.request)):
             continue
         if bid.request.unmet or not bid.request.protection.covers(owner.protection):
@@ -58,7 +59,8 @@ def _is_same_project(owner: StoredClaim, bid: Bid) -> bool:
 
 def handed_over(claims: Claims, bid: Bid) -> Claims:
     """Return the claims in which the owner has lost what the successor asks for, and keeps the rest."""
-    after, request = dict(claims), bid.request
+    after = dict(claims)
+    request = bid.request
     owner = after.pop(bid.owner)
     hosts = {*(route.host for route in request.routes), *request.redirects.names}
     kept = tuple(

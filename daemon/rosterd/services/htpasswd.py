@@ -23,7 +23,8 @@ MAX_PASSWORD_LENGTH: Final = 255
 _USER = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._@+-]{0,127}")
 _BCRYPT = re.compile(r"\$2[aby]\$(?P<cost>0[4-9]|[12][0-9]|3[01])\$[./A-Za-z0-9]{53}")
 _SHA = r"(?:rounds=(?P<rounds>[1-9][0-9]{3,8})\$)?[./A-Za-z0-9]{1,16}\$[./A-Za-z0-9]"
-_SHA_256, _SHA_512 = re.compile(rf"\$5\${_SHA}{{43}}"), re.compile(rf"\$6\${_SHA}{{86}}")
+_SHA_256 = re.compile(rf"\$5\${_SHA}{{43}}")
+_SHA_512 = re.compile(rf"\$6\${_SHA}{{86}}")
 _FURTHER_USER = re.compile(r"[${][^:,]*,[^:]+:[${]")
 
 

@@ -94,7 +94,9 @@ class _Division:
         self, claims: Claims, demands: Mapping[str, Demand], permits: Permits, closed: Collection[str]
     ) -> None:
         self._closed = closed
-        self.claims, self.demands, self._permits = dict(claims), dict(demands), permits
+        self.claims = dict(claims)
+        self.demands = dict(demands)
+        self._permits = permits
 
     def divide(self, role: str, parts: Sequence[str]) -> None:
         whole = self.demands[role]
@@ -122,7 +124,8 @@ class _Division:
     def _named(
         self, role: str, parts: Sequence[str], sites: Sequence[_Site], present: Collection[str]
     ) -> dict[str, _Site]:
-        named, unnamed = {}, list(sites)
+        named = {}
+        unnamed = list(sites)
         for name in (role, *parts):
             if name in self.claims and (site := _continuation(self.claims[name], unnamed, present)):
                 named[name] = site
@@ -153,7 +156,8 @@ class _Division:
             share = replace(share, places=site.places, routes=site.routes)
         if (claim := self.claims.get(name)) and (site or not claim.places):
             self.claims[name] = _without(claim, elsewhere, other_hosts)
-        demand, foreign = self.demands.get(name, NO_DEMAND), whole.offers - offers
+        demand = self.demands.get(name, NO_DEMAND)
+        foreign = whole.offers - offers
         offers |= demand.offers - foreign
         served = demand.served - foreign
         origins = demand.origins | whole.origins
@@ -200,7 +204,8 @@ def _kept_apart(part: str, claim: StoredClaim, named: Mapping[str, _Site], *, is
     deploy has begun there.
     """
     for name, site in named.items():
-        own, rest = site.only(claim.routes), site.only(site.routes.difference(claim.routes))
+        own = site.only(claim.routes)
+        rest = site.only(site.routes.difference(claim.routes))
         lacking = {each.place for each in site.origins - own.origins}
         is_being_adopted = bool(lacking) and lacking != site.places
         if own.routes and rest.routes and (is_closed or is_being_adopted or site.places <= claim.places):

@@ -122,7 +122,8 @@ class Permits:
 
     def service(self, role: str, request: Request) -> DeclaredService | Refusal:
         """Return the service without the protection that its members ask for."""
-        block, options = self.blocks[request.block], dict(request.options)
+        block = self.blocks[request.block]
+        options = dict(request.options)
         remedy = "correct the tag, or the [[declared]] block"
         try:
             return block.service(

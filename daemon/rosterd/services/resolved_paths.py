@@ -66,7 +66,8 @@ def is_ambiguous(services: Iterable[ServiceSettings], router: Router, host: str,
     routes = [(Route(name, at), owner or "") for name, owners in router.by_host.items() for at, owner in owners.items()]
     if (lookup := second_lookup(services, routes)) is None:
         return False
-    whole, others = f"{resolved(path)}/", lookup.strict - {routed}
+    whole = f"{resolved(path)}/"
+    others = lookup.strict - {routed}
     for name in enclosing_hosts(host):
         if matching := [route for route in lookup.routes if route.host == name and whole.startswith(f"{route.path}/")]:
             return lookup.routes[max(matching, key=lambda route: len(route.path))] in others

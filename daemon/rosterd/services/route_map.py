@@ -85,7 +85,8 @@ def steered_services(entries: Mapping[str, str]) -> Iterator[str]:
 
 def change_in_words(change: HostChange) -> str:
     """Describe a change of the map for the log; empty for an entry that only supports others."""
-    value, is_removed = change.service, change.command == "del"
+    value = change.service
+    is_removed = change.command == "del"
     subject, kind, prefix = [*re.split(r":([A-Z]+)", change.name.removeprefix("/"), maxsplit=1), "", ""][:3]
     if change.name.startswith(USES) or prefix.startswith("~"):
         return ""

@@ -96,9 +96,11 @@ class _Judge:
         self._has_blocks = has_blocks
 
     def unused(self, tags: Mapping[str, str]) -> Iterator[UnusedTag]:
-        services, by_site = self._matching.services_of(tags), tags_by_site(tags)
+        services = self._matching.services_of(tags)
+        by_site = tags_by_site(tags)
         site_of = {service_of(tags, site): site for site in by_site}
-        findings, near_misses = list[UnusedTag](), list[UnusedTag]()
+        findings = list[UnusedTag]()
+        near_misses = list[UnusedTag]()
         for site, own in by_site.items():
             matched = [service for service in services if site_of.get(service.declared_as, "") == site]
             found = _Site(f"{site}." if site else "", own, matched, is_from_labels=REGISTRAR in tags)
@@ -115,7 +117,8 @@ class _Judge:
     def _of_near_misses(self, site: _Site, services: Sequence[ServiceSettings]) -> Iterator[UnusedTag]:
         """Yield a bar for each label that nearly asks for a protection which a service lacks."""
         for tag, value in sorted(site.tags.items()):
-            written, key = site.prefix + tag, protection_in_label(tag, value)
+            written = site.prefix + tag
+            key = protection_in_label(tag, value)
             if tag.startswith(MISSPELT):
                 remedy = right_label(tag.removeprefix(MISSPELT))
                 yield from (_bar(value, service, remedy) for service in services)
@@ -154,7 +157,8 @@ class _Judge:
 
     def _of_site(self, site: _Site) -> Iterator[UnusedTag]:
         for tag in sorted(tag for tag in site.tags if site.prefix + tag not in self._named):
-            name, written = _resembled(tag), site.prefix + tag
+            name = _resembled(tag)
+            written = site.prefix + tag
             no_effect = f"the tag {quoted(written)} has no effect"
             if barring := list(self._unprotected(site, tag, name)):
                 yield from barring
@@ -231,7 +235,8 @@ def _unused_counts(tags: Mapping[str, str], services: Sequence[ServiceSettings])
     """Yield the counts of ports that give the member no range in any of the services that it matches."""
     names = {name for each in services for name in (each.name, each.declared_as)}
     for tag in sorted(filter(_is_count, tags)) if services else ():
-        no_effect, service = f"the tag {quoted(tag)} has no effect", tag.partition(".")[2]
+        no_effect = f"the tag {quoted(tag)} has no effect"
+        service = tag.partition(".")[2]
         if REGISTRAR in tags or HOST in tags:
             yield UnusedTag(tag, no_effect, "a container has one port in a service, so run several containers")
         elif service and service not in names:
@@ -301,7 +306,8 @@ class TagCheck:
     def __init__(self, *, has_blocks: bool, rule_sets: Container[str] = ()) -> None:
         self.found: UnusedTags = {}
         """It stays the same object until a finding changes."""
-        self._has_blocks, self._rule_sets = has_blocks, rule_sets
+        self._has_blocks = has_blocks
+        self._rule_sets = rule_sets
         self._table = EMPTY
         self._services: Sequence[ServiceSettings] = ()
         self._judge = _Judge((), rule_sets, has_blocks=has_blocks)
@@ -316,7 +322,8 @@ class TagCheck:
             if member := _suspect(table.entries.get(name)):
                 self._suspects[name] = member
         if services != self._services:
-            self._services, self._judge = services, _Judge(services, self._rule_sets, has_blocks=self._has_blocks)
+            self._services = services
+            self._judge = _Judge(services, self._rule_sets, has_blocks=self._has_blocks)
             changed = changed.union(self._suspects)
         findings = {name: self._findings(name) for name in changed}
         news = {name: found for name, found in findings.items() if found != self.found.get(name, ())}

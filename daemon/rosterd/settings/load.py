@@ -70,7 +70,8 @@ class Mistakes:
 
     def _places(self, location: Location) -> Iterator[str]:
         """Yield the variables and the file that have a key, or keys of a section; a variable replaces a file's key."""
-        name, section = _variable(location), _variable(location[:1])
+        name = _variable(location)
+        section = _variable(location[:1])
         yield from sorted(variable for variable in self.variables if f"{variable.upper()}__".startswith(f"{name}__"))
         if self._is_variable(location):
             return
@@ -167,7 +168,9 @@ def _variable(location: Location) -> str:
     return f"{ENV_PREFIX}{'__'.join(names)}".upper()
 
 
-_PROTOCOL, _NUMBER, _ADDRESS = "(tcp|udp|sctp)", "[0-9]{1,5}", "[0-9A-Fa-f.:]+"
+_PROTOCOL = "(tcp|udp|sctp)"
+_NUMBER = "[0-9]{1,5}"
+_ADDRESS = "[0-9A-Fa-f.:]+"
 _LINK = r"/[^/\s]+/[^/\s]+"
 
 _OF_PLATFORM = tuple(

@@ -264,7 +264,8 @@ def changed_keys(old: Settings, new: Settings) -> tuple[str, ...]:
     """Return the keys whose values differ, as `section.key`; `services` counts as one key."""
     keys: list[str] = []
     for section in Settings.model_fields:
-        before, after = getattr(old, section), getattr(new, section)
+        before = getattr(old, section)
+        after = getattr(new, section)
         if not isinstance(before, BaseModel):
             keys += [section] if before != after else []
             continue

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from pydantic_core import ErrorDetails
 
-_SECTION, _LIST = "it is a section of keys", 'it is a list, such as ["a", "b"]'
+_SECTION = "it is a section of keys"
+_LIST = 'it is a list, such as ["a", "b"]'
 _TABLE = 'it is a table, such as { role = "backend" }'
 _CHECK = 'it is a table, such as { path = "/health" } or { type = "connect" }'
 _TEXT = "it is text: write it in quotes"
@@ -34,7 +35,8 @@ _WORDS: Final = {
     "literal_error": "write {expected}",
 }
 
-_NUMBER, _WHOLE = "must be a number without a unit", "must be a whole number without a unit"
+_NUMBER = "must be a number without a unit"
+_WHOLE = "must be a whole number without a unit"
 _NUMBER_WORDS: Final = {
     **dict.fromkeys(("float_type", "float_parsing"), _NUMBER),
     **dict.fromkeys(("int_type", "int_parsing", "int_from_float", "finite_number"), _WHOLE),
@@ -57,7 +59,9 @@ _UNITS: Final = {
 
 def reason_of(error: ErrorDetails, key: str) -> str:
     """Return what is wrong with the value of `key`, and what to write instead."""
-    kind, given, context = error["type"], error["input"], error.get("ctx", {})
+    kind = error["type"]
+    given = error["input"]
+    context = error.get("ctx", {})
     if kind in _NUMBER_WORDS:
         words = _NUMBER_WORDS[kind].format(**context)
         if isinstance(given, str) and "," in given:

@@ -118,12 +118,14 @@ class Browser:
 
     def _restored(self, url: URL, location: str) -> str:
         """Return a redirect's target as the rule `restore_prefix` gives it to the client."""
-        prefix, path = prefix_of(self.service, url.raw_path), location.removeprefix(str(url.origin()))
+        prefix = prefix_of(self.service, url.raw_path)
+        path = location.removeprefix(str(url.origin()))
         lacks_prefix = path.startswith("/") and not path.startswith("//") and prefix_of(self.service, path) != prefix
         return prefix + path if self.service.restore_prefix and lacks_prefix else location
 
     async def _get(self, url: URL, accept: str) -> _Response:
-        service, host = self.service, url.raw_authority.rpartition("@")[2]
+        service = self.service
+        host = url.raw_authority.rpartition("@")[2]
         prefix = prefix_of(service, url.raw_path) if service.strip_path else ""
         path = f"/{url.raw_path_qs.removeprefix(prefix).removeprefix('/')}"
         headers = self._headers(url, accept, prefix)
@@ -157,7 +159,8 @@ class Browser:
         return {name: value for name, value in headers.items() if value}
 
     async def _get_by_h1(self, url: URL, path: str, headers: dict[str, str]) -> _Response:
-        tls, began_at = self.service.server_tls, time.monotonic()
+        tls = self.service.server_tls
+        began_at = time.monotonic()
         origin = URL.build(scheme="https" if tls else "http", host=str(self.server.address), port=self.server.port)
         timeout = aiohttp.ClientTimeout(total=self.within_s, ceil_threshold=self.within_s + 1)
         async with (

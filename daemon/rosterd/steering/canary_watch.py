@@ -61,8 +61,11 @@ class CanaryWatch:
         changed: Callable[[], object],
         writers: StateWriters,
     ) -> None:
-        self._rollout, self._haproxy, self._membership = rollout, haproxy, membership
-        self._served, self._changed = served, changed
+        self._rollout = rollout
+        self._haproxy = haproxy
+        self._membership = membership
+        self._served = served
+        self._changed = changed
         proxy = rollout.last_good_or_candidate.settings.proxy
         self._file = rollback_file.stored_in(proxy.state_dir)
         self._trials: dict[str, Trial] = {}
@@ -169,13 +172,15 @@ class CanaryWatch:
     def _judge(self, canaries: Mapping[str, ServiceSettings], reading: Reading | None) -> None:
         self._trials = {name: trial for name, trial in self._trials.items() if name in canaries}
         if not canaries:
-            self._pairs, self._responses = {}, Responses()
+            self._pairs = {}
+            self._responses = Responses()
         if reading is None:
             return
         self._responses.take(reading)
         for name, canary in canaries.items():
             new, old, unpaired = self._sides(canary)
-            release, last = self._release(canary), self._trials.get(name)
+            release = self._release(canary)
+            last = self._trials.get(name)
             if last is None or last.release != release:
                 self._pairs.pop(name, None)
             trial = self._trials[name] = (last or Trial(release)).after(release, new, old, unpaired)

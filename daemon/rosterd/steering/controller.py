@@ -41,7 +41,9 @@ class SteeringController:
     def __init__(
         self, rollout: EditRollout, state: SharedState, feed: CounterFeed, loop: LoopAccess, writers: StateWriters
     ) -> None:
-        self._rollout, self._state, self._loop = rollout, state, loop
+        self._rollout = rollout
+        self._state = state
+        self._loop = loop
         state_dir = rollout.last_good_or_candidate.settings.proxy.state_dir
         wake_for_operator = partial(loop.wake, "operator")
         surroundings = Surroundings(self._scene, loop.running_map, wake_for_operator, loop.clock)
@@ -65,7 +67,9 @@ class SteeringController:
         return self.deploys.is_moving
 
     def _scene(self) -> Scene:
-        revision, outcome = self._rollout.last_good_or_candidate, self._loop.outcome()
+        revision = self._rollout.last_good_or_candidate
+        outcome = self._loop.outcome()
         config = outcome.desired.contents if outcome else None
-        table, running = self._state.membership.table, self._state.haproxy.running
+        table = self._state.membership.table
+        running = self._state.haproxy.running
         return Scene(table, revision.table.services, revision.settings, running, config)

@@ -191,7 +191,8 @@ class DeployWatch:
         if switch.is_in_place and switch.new != self.switch.new:
             self._steered_phase = None
         if switch.phase > self.switch.phase:
-            self._phase_since, self.is_fallback_over = now, False
+            self._phase_since = now
+            self.is_fallback_over = False
         self.switch = replace(switch, phase=max(switch.phase, self.switch.phase), new=switch.new or self.switch.new)
         self.heard_at = now
 
@@ -215,14 +216,16 @@ class DeployWatch:
                     parts.append(fall_back(Phase.OVER if self.is_fallback_over else phase, name, self.seats[name]))
         if not self.switch.is_in_place:
             parts.insert(0, own_checks(self._check_paths, self._check_names, self._check_https))
-        self.steering, self._steered_phase = Steering.joined(parts), phase
+        self.steering = Steering.joined(parts)
+        self._steered_phase = phase
         self._note_visits()
         if self.switch.is_in_place and phase is Phase.STARTING:
             self._served_before = frozenset(filter(self._is_served, self.seats))
         return self.steering
 
     def _move_requests(self, name: str, service: ServiceSettings) -> Iterator[Steering]:
-        phase, seats = self.switch.phase, self.seats[name]
+        phase = self.switch.phase
+        seats = self.seats[name]
         yield set_aside(phase, name, seats, has_cookies=service.sticky == "cookie")
         if self.switch.holds_requests:
             yield hold(phase, name, seats)
@@ -274,11 +277,13 @@ class DeployWatch:
         """Give new members the check that they declare. It outlasts the old ones, until HAProxy is reloaded."""
         if not isinstance(service, DeclaredService) or service.check.type != "request":
             return
-        of_block, present = scene.settings.declared[service.block].check, service.check
+        of_block = scene.settings.declared[service.block].check
+        present = service.check
         for member in members:
             if self._side_of(member) is not Side.NEW:
                 continue
-            key, tags = (service.name, member.name), tags_in(member.tags, service.declared_as)
+            key = (service.name, member.name)
+            tags = tags_in(member.tags, service.declared_as)
             path = tags.get("check", of_block.path or "/").strip()
             if path != (present.path or "/"):
                 with contextlib.suppress(ValueError):  # the member is refused for it
@@ -307,7 +312,8 @@ class DeployWatch:
 
     def check_of(self, service: ServiceSettings, server: str) -> CheckSettings:
         """Return the health check of one server's version; `service` has its effective values."""
-        key, usual = (service.name, server), service.check
+        key = (service.name, server)
+        usual = service.check
         own = {
             "path": self._check_paths.get(key, usual.path),
             "host": next(iter(self._check_names.get(key, ())), usual.host),
@@ -356,7 +362,8 @@ class DeployWatch:
         is_same_worker = reading.pid == self._tally.pid
         table = reading.tables.get(TRIAL, {})
         gains = increases(self._table if is_same_worker else {}, table)
-        self._tally, self._table = self._tally.after(reading.pid, reading.counters), table
+        self._tally = self._tally.after(reading.pid, reading.counters)
+        self._table = table
         if self.cost and reading.of_services:
             for service in self.counted_services:
                 self.cost.note_routes(_of_service(gains, service))
@@ -422,7 +429,9 @@ class DeployWatch:
         return is_repaired or (record.misses > 0 and not record.new.served)
 
     def _count(self, service: str, gains: Mapping[str, int], now: float) -> None:
-        evidence, ended, switch = self.evidence[service], self._tally.ended, self.switch
+        evidence = self.evidence[service]
+        ended = self._tally.ended
+        switch = self.switch
         if switch.phase > Phase.SWITCHED or self.is_relieved:
             return
         reaches_into_gap = switch.phase is Phase.READY or switch.phase is not self._counted_phase
@@ -473,7 +482,8 @@ class DeployWatch:
         cost = self.cost if counts_routes else None
         slow_start_s = max((each.slow_start_s for each in self._settings.values()), default=0.0)
         if self.switch.is_in_place:
-            seats, slow_start_s = [seat for seat in seats if seat.side is not Side.OTHER], 0.0
+            seats = [seat for seat in seats if seat.side is not Side.OTHER]
+            slow_start_s = 0.0
         return Standing(
             phase=self.switch.phase,
             is_settled=self._is_settled(running, hosts),

@@ -67,11 +67,15 @@ class Deploys:
     def __init__(
         self, state_dir: Path, feed: CounterFeed, errors: ErrorWatch, around: Surroundings, writers: StateWriters
     ) -> None:
-        self._feed, self._errors, self._around, self._clock = feed, errors, around, around.clock
+        self._feed = feed
+        self._errors = errors
+        self._around = around
+        self._clock = around.clock
         self._file = StoredJson(state_dir / FILE, self._watches_in)
         self._watches: dict[str, DeployWatch] = {}
         self._told_abandoned: set[str] = set()
-        self._history, self._history_due_at = History(), 0.0
+        self._history = History()
+        self._history_due_at = 0.0
         self._writer = writers.add(self._file.path, self._file.write, self._log_file_error)
         self._writer.load(self._restore, self._fields())
 
@@ -111,7 +115,8 @@ class Deploys:
 
     async def answer(self, payload: bytes) -> bytes:
         """Raises InvalidPayload."""
-        switch, scene = deploy_query.switch_in(payload), self._around.scene()
+        switch = deploy_query.switch_in(payload)
+        scene = self._around.scene()
         if scene.config is None or scene.running is None:
             return refusal_of("it is starting, or its HAProxy does not respond")
         if switch.id not in self._watches and len(self._running) >= MAX_DEPLOYS:
@@ -125,7 +130,8 @@ class Deploys:
     def _conflict(self, switch: Switch, scene: Scene) -> Conflict | None:
         if switch.is_in_place:  # it moves no request, and so needs no lock
             return None
-        now, known = self._clock(), self._watches.get(switch.id)
+        now = self._clock()
+        known = self._watches.get(switch.id)
         if known is not None and known.switch.phase is not Phase.OVER:
             is_its_own = switch.holder in ("", known.switch.holder) or known.is_abandoned(now)
             return None if is_its_own else Conflict(known.switch, now - known.heard_at)
@@ -139,7 +145,8 @@ class Deploys:
         return None
 
     def _rivals(self, switch: Switch, scene: Scene) -> Iterator[Conflict]:
-        now, services = self._clock(), services_of(scene, switch.old | switch.new)
+        now = self._clock()
+        services = services_of(scene, switch.old | switch.new)
         for other in self._running:
             if other.switch.is_in_place:
                 continue
@@ -236,7 +243,8 @@ class Deploys:
 
     def _note_silence(self, watch: DeployWatch, now: float) -> None:
         if (watch.switch.holds_requests or watch.is_unvisited) and now >= watch.heard_at + HOLD_S:
-            watch.switch, watch.may_have_visits = replace(watch.switch, holds_requests=False), True
+            watch.switch = replace(watch.switch, holds_requests=False)
+            watch.may_have_visits = True
             self._around.changed()
         if not watch.is_fallback_over and watch.is_past_its_limit(now):
             watch.is_fallback_over = True
@@ -271,7 +279,8 @@ class Deploys:
         watches = {}
         for row in fields["deploys"]:
             switch = deploy_query.switch_of(row["switch"])
-            services, present = frozenset(map(str, row["services"])), frozenset(map(str, row["present_before"]))
+            services = frozenset(map(str, row["services"]))
+            present = frozenset(map(str, row["present_before"]))
             watches[switch.id] = DeployWatch(switch, self._clock(), services, present)
             watches[switch.id].is_fallback_over = row.get("is_fallback_over") is True
         return watches
@@ -320,7 +329,8 @@ def _is_outdated(watch: DeployWatch, now: float) -> bool:
 
 
 def _log_phase(before: Switch, watch: DeployWatch) -> None:
-    phase, name = watch.switch.phase, watch.switch.name
+    phase = watch.switch.phase
+    name = watch.switch.name
     if phase in ON_TRIAL and before.phase < Phase.WARMING:
         log.info("deploy.switched", deploy=name, services=sorted(watch.services))
     elif phase is Phase.KEPT and before.phase < Phase.KEPT:

@@ -36,9 +36,11 @@ class ErrorWatch:
         """
         services = tuple(services)
         self._note_usual(services, samples, out, now)
-        found, degraded = dict[str, Errors](), dict[str, Errors]()
+        found = dict[str, Errors]()
+        degraded = dict[str, Errors]()
         for service in services:
-            name, sample = service.name, samples.get(service.name, NOTHING)
+            name = service.name
+            sample = samples.get(service.name, NOTHING)
             if name in out or not (sample.errors or name in self._errors):
                 continue
             if name in self._were_out or name in self.distorted:
@@ -50,14 +52,16 @@ class ErrorWatch:
                 degraded[name] = errors
             if errors.is_degraded != (name in self.degraded):
                 _log(name, errors)
-        self.degraded, self._errors = degraded, found
+        self.degraded = degraded
+        self._errors = found
         self._count_since_degraded((each.name for each in services if each.name not in out), samples)
         self._were_out = out
 
     def _count_since_degraded(self, services: Iterable[str], samples: Mapping[str, Sample]) -> None:
         counts = {}
         for name in services:
-            before, sample = self.since_degraded.get(name, NOTHING), samples.get(name)
+            before = self.since_degraded.get(name, NOTHING)
+            sample = samples.get(name)
             if sample is None or name in self._were_out or name in self.distorted:
                 counts[name] = before
             elif not (name in self.degraded and sample.errors):
@@ -67,7 +71,8 @@ class ErrorWatch:
     def _note_usual(
         self, services: Iterable[ServiceSettings], samples: Mapping[str, Sample], out: Container[str], now: float
     ) -> None:
-        seconds, self._noted_at = now - (now if self._noted_at is None else self._noted_at), now
+        seconds = now - (now if self._noted_at is None else self._noted_at)
+        self._noted_at = now
         usual = {each.name: self.usual[each.name] for each in services if each.name in self.usual}
         for name in usual.keys() | samples.keys():
             if name not in out and name not in self._were_out and name not in self.distorted:

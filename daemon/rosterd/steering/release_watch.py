@@ -93,7 +93,9 @@ class ReleaseWatches:
         pools = _pools(report, {service for service, _ in new})
         if pools != count.pools or report.now >= count.asked_at + SPLIT_FOR_S:
             self.changed()
-        self._counts[watch_id], count.asked_at, count.pools = count, report.now, pools
+        self._counts[watch_id] = count
+        count.asked_at = report.now
+        count.pools = pools
         count.sticky = _sticky(report)
 
         services = set().union(*pools.values())
@@ -117,7 +119,8 @@ class ReleaseWatches:
 
 def _figures(batches: Batches) -> Figures:
     found = batches.comparison
-    new, old = found.new, found.old
+    new = found.new
+    old = found.old
     return Figures(
         new.total, new.errors, old.total, old.errors, found.compared, found.evidence, new.refusals, old.refusals
     )

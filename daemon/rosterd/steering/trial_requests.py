@@ -53,7 +53,9 @@ class TrialRequests:
     def __init__(
         self, deploys: Deploys, report: Callable[[], Report], services: Callable[[], Sequence[ServiceSettings]]
     ) -> None:
-        self._deploys, self._report, self._services = deploys, report, services
+        self._deploys = deploys
+        self._report = report
+        self._services = services
         self._trials: dict[tuple[str, str, Phase, Subject], asyncio.Task[Tried | None]] = {}
 
     async def answer(self, payload: bytes) -> bytes:
@@ -138,7 +140,8 @@ class TrialRequests:
         """Return a browser without cookies for one server, and the origin of its site."""
         from rosterd.steering.browser import Browser  # noqa: PLC0415  aiohttp would delay the daemon's start
 
-        report, routed = self._report(), self._routed(service)
+        report = self._report()
+        routed = self._routed(service)
         router = Router(report.services, report.unrouted, report.service_table.fences)
         names = [name.lower() for name in routed.hosts if "*" not in name]
 
@@ -205,7 +208,8 @@ class TrialRequests:
         return _worst([compare(path, old, new, watch.switch) for new in await asyncio.gather(*visits)])
 
     async def _ask_once(self, watch: DeployWatch, service: ServiceSettings, path: str) -> Tried:
-        old, new = list(self._servers(watch, service, Side.OLD))[:1], list(self._servers(watch, service, Side.NEW))
+        old = list(self._servers(watch, service, Side.OLD))[:1]
+        new = list(self._servers(watch, service, Side.NEW))
         statuses = await asyncio.gather(*(self._status(watch, service, server, path) for server in (*old, *new)))
         of_old = statuses[0] if old else watch.old_visits.get((service.name, path), Visit(NO_RESPONSE)).status
         asked = path or service.check.path or "/"

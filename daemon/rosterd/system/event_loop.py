@@ -129,7 +129,8 @@ class LongSteps:
     def note(self, changes: int) -> None:
         """Record the size of a change. It also counts for the next change: some steps see a change one pass later."""
         if changes:
-            self._before, self._newest = self._newest, changes
+            self._before = self._newest
+            self._newest = changes
 
     async def run(self, step: Callable[[], T], number: int = 0) -> T:
         """Run a step that processes the changed servers, and `number` others."""

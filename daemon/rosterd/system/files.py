@@ -109,14 +109,16 @@ def parse_json(text: str, make_object: Callable[[list[tuple[str, Any]]], object]
         return _shallow(partial(json.loads, object_pairs_hook=make_object), text)
     except json.JSONDecodeError as error:
         at, cause = _json_mistake(text, error)
-        line, column = text.count("\n", 0, at) + 1, at - text.rfind("\n", 0, at)
+        line = text.count("\n", 0, at) + 1
+        column = at - text.rfind("\n", 0, at)
         place = f"line {line}, column {column}" if "\n" in text.rstrip() else f"column {at + 1}"
         raise ValueError(f"{place}: {cause}") from None
 
 
 def _json_mistake(text: str, error: json.JSONDecodeError) -> tuple[int, str]:
     """Return the position and the cause. The parser only says what it expected, and each version in other words."""
-    before, rest = text[: error.pos].rstrip(), text[error.pos :]
+    before = text[: error.pos].rstrip()
+    rest = text[error.pos :]
     if re.match(r",\s*[]}]", rest) or (before.endswith(",") and rest.startswith(("]", "}"))):
         return error.pos if rest[0] == "," else len(before) - 1, "a comma follows the last item: remove it"
     if not rest.strip():

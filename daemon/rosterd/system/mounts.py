@@ -47,7 +47,9 @@ class MountedFiles:
     def stale_among(self, paths: Iterable[Path], table: bytes) -> tuple[StaleMount, ...]:
         """Return the stale mounts of these files, and of the files in these folders. It may block."""
         wanted = {Path(os.path.realpath(path)) for path in paths}
-        stale, first_names, unused_names = [], {}, {}
+        stale = []
+        first_names = {}
+        unused_names = {}
         for mount in _mounts_in(table):
             name = Path(mount.source).name
             # A name with a tilde is an editor's backup, also if it was made before this process started.
@@ -63,7 +65,8 @@ class MountedFiles:
                 stale.append(StaleMount(str(mount.point), ""))
             elif name != first_names[key]:
                 stale.append(StaleMount(str(mount.point), name))
-        self._first_names, self._unused_names = first_names, unused_names
+        self._first_names = first_names
+        self._unused_names = unused_names
         return tuple(stale)
 
 

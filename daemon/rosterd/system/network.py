@@ -143,7 +143,8 @@ def new_connections_held(addresses: Iterable[Address], longest_s: float, nft: st
 
     The kernel ends this soon after `longest_s`, even if this process is killed.
     """
-    rules, seconds = f"table {TABLE}\ndelete table {TABLE}\n", math.ceil(longest_s) + 1
+    rules = f"table {TABLE}\ndelete table {TABLE}\n"
+    seconds = math.ceil(longest_s) + 1
     for address in addresses:
         family = "ip" if address.version == 4 else "ip6"
         rules += HOLD.format(table=TABLE, family=family, version=address.version, address=address, seconds=seconds)

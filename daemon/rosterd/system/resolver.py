@@ -11,7 +11,8 @@ from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
-HOSTS, RESOLV_CONF = Path("/etc/hosts"), Path("/etc/resolv.conf")
+HOSTS = Path("/etc/hosts")
+RESOLV_CONF = Path("/etc/resolv.conf")
 
 _NOT_DNS = (".localhost", ".local")
 

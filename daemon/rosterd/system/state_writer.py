@@ -34,7 +34,10 @@ class StateWriter(Generic[T]):
     def __init__(
         self, write: Callable[[T], None], report: Callable[[Exception], None], failed: asyncio.Event, run: InThread
     ) -> None:
-        self._write, self._report, self._failed, self._run = write, report, failed, run
+        self._write = write
+        self._report = report
+        self._failed = failed
+        self._run = run
         self._newest: T | None = None
         self._pending: T | None = None
         self._writing: asyncio.Task[None] | None = None

@@ -135,7 +135,9 @@ class Watcher:
             self._schedule()
 
     def _schedule(self) -> None:
-        observer, handler, loop = self._observer, self._handler, self._loop
+        observer = self._observer
+        handler = self._handler
+        loop = self._loop
         if observer is None or handler is None or loop is None:
             return
         names = {path: file for file in self._files for path in _paths_of(file)}

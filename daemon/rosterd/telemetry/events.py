@@ -42,12 +42,14 @@ class RateLimit:
     def admit(self, now: float) -> int | None:
         """Return how many were suppressed since the last admission; None when this one is suppressed too."""
         if now >= self._ends_at:
-            self._ends_at, self._admitted = now + self._window_s, 0
+            self._ends_at = now + self._window_s
+            self._admitted = 0
         if self._admitted >= self._max_lines:
             self._suppressed += 1
             return None
         self._admitted += 1
-        suppressed, self._suppressed = self._suppressed, 0
+        suppressed = self._suppressed
+        self._suppressed = 0
         return suppressed
 
 
@@ -259,7 +261,8 @@ class EventBuffer:
 
     def _wake(self) -> None:
         """Wake all readers that wait now; later ones wait for the next event."""
-        news, self._news = self._news, asyncio.Event()
+        news = self._news
+        self._news = asyncio.Event()
         news.set()
 
     def newest(self, most: int = MAX_EVENTS) -> tuple[Json, ...]:

@@ -83,7 +83,8 @@ class LogWriter:
     def take_dropped(self) -> int:
         """Return the number of texts dropped since the last call."""
         with self._changed:
-            dropped, self._dropped = self._dropped, 0
+            dropped = self._dropped
+            self._dropped = 0
         return dropped
 
     def close(self, within_s: float = CLOSE_WITHIN_S) -> None:

@@ -268,7 +268,8 @@ class LagSelector(selectors.DefaultSelector):
         now = self._clock()
         self._due_at = now if timeout is None else min(now, asked_at + max(0.0, timeout))
         if now >= self._cpu_read_at + CPU_READ_EVERY_S:
-            self._cpu_read_at, self._cpu_s = now, self._cpu_clock()
+            self._cpu_read_at = now
+            self._cpu_s = self._cpu_clock()
         return events
 
 

@@ -226,7 +226,8 @@ def _rules_of(facts: Facts) -> tuple[object, ...]:
 
 
 def _panic_mode(facts: Facts, last: PanicMode, changed: frozenset[str], now: float) -> PanicMode:
-    service, backend = facts.service, facts.backend
+    service = facts.service
+    backend = facts.backend
     if not service.panic_ratio or facts.is_unattended:
         return PanicMode()
     interval_s = facts.in_file.check.interval_s * backend.check_interval_factor
@@ -252,17 +253,24 @@ def _ramp(facts: Facts, last: Ramp, changed: frozenset[str], panic_mode: PanicMo
 
 def _kind_of(name: str, facts: Facts, panic_mode: PanicMode, ramp: Ramp) -> _Kind | None:
     """Return the kind of a member or server; None if it has nothing to do with the service."""
-    service, server, entry = facts.service, facts.backend.by_name.get(name), facts.entries.get(name)
-    tag, zone, capacity = service.prefer or "", "", 0
+    service = facts.service
+    server = facts.backend.by_name.get(name)
+    entry = facts.entries.get(name)
+    tag = service.prefer or ""
+    zone = ""
+    capacity = 0
     member = entry.subject if facts.zone and entry is not None and entry.status in _IN_ZONE else None
     if isinstance(member, Member) and service.matches(member.tags):
         weight = member.tags_for(service.name, service.declared_as).weight
-        zone, capacity = member.tags.get(tag, ""), service.weight if weight is None else weight
+        zone = member.tags.get(tag, "")
+        capacity = service.weight if weight is None else weight
         capacity *= len(facts.ports.servers_of(member, service)) if facts.ports else 1
     if server is None:
         return _Kind(zone, capacity) if capacity else None
-    seen, is_ready = facts.running.get(name), server.weight > 0 and server.state is AdminState.READY
-    is_forced, is_tried = name in panic_mode.forced, name in panic_mode.tried
+    seen = facts.running.get(name)
+    is_ready = server.weight > 0 and server.state is AdminState.READY
+    is_forced = name in panic_mode.forced
+    is_tried = name in panic_mode.tried
     return _Kind(
         zone=server.tags.get(tag, ""),
         capacity=capacity,
@@ -279,7 +287,8 @@ def _kind_of(name: str, facts: Facts, panic_mode: PanicMode, ramp: Ramp) -> _Kin
 def _zone(facts: Facts, counts: Counter[_Kind], *, ejects: bool) -> Zone | None:
     if not facts.zone:
         return None
-    members, serving = Counter[str](), defaultdict[str, list[float]](list)
+    members = Counter[str]()
+    serving = defaultdict[str, list[float]](list)
     for kind, number in counts.items():
         members[kind.zone] += kind.capacity * number
         if kind.is_ready and not kind.is_down and not (kind.is_outlier and ejects):
@@ -347,10 +356,15 @@ def _weighted(
     fallbacks: Container[str],
 ) -> tuple[Backend, Mapping[str, None]]:
     """Return the servers with their effective weights, and the parked ones, after a change of these alone."""
-    wanted, known = configured.by_name, last.backend.by_name
-    changes, gone, parked, unparked = dict[str, Server](), list[str](), dict[str, None](), list[str]()
+    wanted = configured.by_name
+    known = last.backend.by_name
+    changes = dict[str, Server]()
+    gone = list[str]()
+    parked = dict[str, None]()
+    unparked = list[str]()
     for name in names:
-        server, is_parked = wanted.get(name), False
+        server = wanted.get(name)
+        is_parked = False
         if server is not None:
             weighted = server.with_weight(1 if name in fallbacks else scale.weight_of(kinds[name]))
             is_parked = weighted.weight == 0 < server.weight

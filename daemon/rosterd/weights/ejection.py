@@ -62,7 +62,8 @@ def outliers_after(
     samples = {
         name: each.since(window[name]) for name, each in counters.items() if each != window[name] and name not in out
     }
-    total, errors = sum(each.total for each in samples.values()), sum(each.errors for each in samples.values())
+    total = sum(each.total for each in samples.values())
+    errors = sum(each.errors for each in samples.values())
     stand_ins, stand_ins_at = (Sample(total, errors), now) if out and total else (last.stand_ins, last.stand_ins_at)
     if now > stand_ins_at + MAX_S:
         stand_ins = NOTHING

@@ -87,7 +87,8 @@ class Overdue:
 
 
 def overdue_after(last: Overdue, poll: Poll) -> Overdue:
-    now, servers = poll.now, poll.servers
+    now = poll.now
+    servers = poll.servers
     known = last.open if now - last.at <= poll.max_gap_s else {}
     checks = {name: known.get(name) or OpenCheck(now) for name in poll.checking if _only_check_decides(servers[name])}
     ages = {name: now - check.since for name, check in checks.items() if not check.is_lost}

@@ -101,7 +101,10 @@ def panic_mode_after(
     last: PanicMode, changed: frozenset[str], checks: Checks, panic_ratio: float, now: float
 ) -> PanicMode:
     """Return the state after a change of the `changed` servers."""
-    results, passing, failing, unreachable = last.results, last.passing, last.failing, last.unreachable
+    results = last.results
+    passing = last.passing
+    failing = last.failing
+    unreachable = last.unreachable
     departures = last.departures
     if changed:
         departures = _departures(last, changed, checks, now)
@@ -130,7 +133,9 @@ def _departures(last: PanicMode, changed: Collection[str], checks: Checks, now: 
 
 def _passes(name: str, checks: Checks, last: PanicMode, departures: Departures, now: float) -> bool | None:
     """Return whether a server passes its check; None if it does not count."""
-    server, seen, entry = checks.servers.get(name), checks.running.get(name), checks.entries.get(member_of(name))
+    server = checks.servers.get(name)
+    seen = checks.running.get(name)
+    entry = checks.entries.get(member_of(name))
     if server is None or seen is None or server.weight == 0 or server.state is not AdminState.READY:
         return None
     is_restarted = server.endpoint in departures and now < departures[server.endpoint] + RESTART_S

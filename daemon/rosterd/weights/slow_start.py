@@ -49,8 +49,12 @@ def ramp_after(  # noqa: PLR0913  all are inputs of the rule
     """Return the ramp after a change of the `changed` servers. The others cost nothing until a step is due."""
     if not changed and now < last.due_at:
         return last
-    step_s, due_at = slow_start_s / STEPS, last.due_at
-    parts, begun, cold, over = dict[str, float](), dict[str, float](), set[str](), set[str]()
+    step_s = slow_start_s / STEPS
+    due_at = last.due_at
+    parts = dict[str, float]()
+    begun = dict[str, float]()
+    cold = set[str]()
+    over = set[str]()
     if now >= due_at:
         due_at = inf
         for name, since in last.since.items():
@@ -71,7 +75,8 @@ def ramp_after(  # noqa: PLR0913  all are inputs of the rule
             cold.add(name)
             parts[name] = 1 / STEPS
         elif name in last.parts and name not in last.since:
-            begun[name], due_at = now, min(due_at, now + step_s)
+            begun[name] = now
+            due_at = min(due_at, now + step_s)
     return Ramp(
         with_changes(last.parts, parts, [name for name in over - cold if name in last.parts]),
         with_changes(last.since, begun, [name for name in over | cold if name in last.since]),

@@ -53,7 +53,8 @@ def zone_of(
     """Share the traffic between zones. `members` has the weight of every zone, `serving` the weight that serves."""
     priorities = priorities_among(members.keys() - {name}, order)
     shares = shares_of(((name,), *priorities), members, serving, spill_below)
-    here, whole = serving.get(name, 0.0), members.get(name, 0.0)
+    here = serving.get(name, 0.0)
+    whole = members.get(name, 0.0)
     spilled = fsum(shares[zone] * weight for zone, weight in serving.items() if zone != name)
     return Zone(
         name=name,
@@ -73,14 +74,16 @@ def shares_of(
     servers that serve.
     """
     shares: dict[str, float] = {}
-    rest, is_served = 0.0, False
+    rest = 0.0
+    is_served = False
     for zones in priorities:
         whole, here = (fsum(weights.get(zone, 0.0) for zone in zones) for weights in (members, serving))
         if not (rest or is_served):
             rest = max(whole, here) * spill_below
         share = min(rest, here) / here if here else float(rest > 0)
         shares |= dict.fromkeys(zones, share if is_served else 1.0)
-        rest, is_served = max(0.0, rest - here), is_served or here > 0
+        rest = max(0.0, rest - here)
+        is_served = is_served or here > 0
     return shares
 
 
@@ -113,7 +116,8 @@ def distances_after(last: Distances, nodes: Mapping[str, Iterable[str]], round_t
     """Return the distances of the zones that have these `nodes`; `round_trips` has those of nodes that are known."""
     found = dict[str, float]()
     for zone, names in nodes.items():
-        times, before = sorted(round_trips[name] for name in names if name in round_trips), last.round_trips.get(zone)
+        times = sorted(round_trips[name] for name in names if name in round_trips)
+        before = last.round_trips.get(zone)
         now = times[len(times) // 2] if times else before
         if now is not None:
             found[zone] = now if before is None or not isclose(now, before, **_SAME_TIME) else before
@@ -122,7 +126,8 @@ def distances_after(last: Distances, nodes: Mapping[str, Iterable[str]], round_t
 
 def _by_distance(zones: Collection[str], round_trips: Mapping[str, float]) -> Priorities:
     farthest = max(round_trips.values(), default=0.0)
-    levels, nearest = list[list[str]](), 0.0
+    levels = list[list[str]]()
+    nearest = 0.0
     for time, zone in sorted((round_trips.get(zone, farthest), zone) for zone in zones):
         if not levels or not isclose(time, nearest, **_SAME_PRIORITY):
             levels.append([])

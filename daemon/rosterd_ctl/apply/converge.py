@@ -171,7 +171,8 @@ class Convergence:
     def _create(
         self, desired: DesiredService, definitions: Definitions, state: HostState, count: int
     ) -> list[Container]:
-        service, host = definitions.project.services[desired.name], self._locks[state.name].host
+        service = definitions.project.services[desired.name]
+        host = self._locks[state.name].host
         require_data(definitions.mounts(service, state), state)
         self._artifacts.send(definitions, [service])
         number = desired.origin or self._records.history.live_releases[-1].number

@@ -45,7 +45,8 @@ def warn_if_killed(host: Host, container_id: str) -> None:
     inspected = host.engine.container(container_id)
     if not inspected or inspected["State"]["ExitCode"] != KILLED or inspected["State"].get("OOMKilled"):
         return
-    config, container = inspected["Config"], parse_container(inspected)
+    config = inspected["Config"]
+    container = parse_container(inspected)
     if config.get("StopSignal", "").upper().removeprefix("SIG") in ("KILL", "9"):
         return
     print_message(

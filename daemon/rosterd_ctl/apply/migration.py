@@ -22,7 +22,8 @@ REMIND_S: Final = 15.0
 
 class RunningMigration:
     def __init__(self, host: Host, container: Container) -> None:
-        self._host, self._container = host, container
+        self._host = host
+        self._container = container
         self._shown_until = ""
         self._began_at = self._reminded_at = time.monotonic()
 

@@ -81,11 +81,14 @@ def _last_line(title: str, result: Result) -> str:
     if result.outcome.is_open:
         return f"{title} is unfinished"
     if result.outcome is not Outcome.PARTIAL:
-        line, separator = f"{title} is {result.outcome}", ", but"
+        line = f"{title} is {result.outcome}"
+        separator = ", but"
     elif result.has_passed:
-        line, separator = f"only a part of {title} runs", ":"
+        line = f"only a part of {title} runs"
+        separator = ":"
     else:
-        line, separator = f"{title} has failed, and the version before is not back in full", ":"
+        line = f"{title} has failed, and the version before is not back in full"
+        separator = ":"
     names = [fault.service for fault in (*result.faults, *result.earlier_faults, *result.migrations)]
     names += result.setbacks.broken_sites
     if troubled := list(dict.fromkeys(names or _given_up(result))):
@@ -155,7 +158,8 @@ def _versions(result: Result, observed: Observation) -> Iterator[str]:
 
 def _special_version(desired: DesiredService, version: str, result: Result) -> str:
     """Return the line for a service whose version needs an explanation; empty for any other."""
-    name, is_new = desired.name, desired.version is Version.NEW
+    name = desired.name
+    is_new = desired.version is Version.NEW
     if name in result.setbacks.broken_sites and is_new:
         return f"{name} runs {version}, which has failed: there is no way back"
     if name in result.setbacks.broken_sites:

@@ -197,7 +197,8 @@ def users_of(host: Host, copy: Copy) -> list[Container]:
 @contextlib.contextmanager
 def stopped(lock: Lock, site: str, containers: Sequence[Container]) -> Iterator[None]:
     """Keep containers from running, also after a reboot. If this command dies, the lock starts those that ran."""
-    api, key = lock.host.engine.api, f"snapshot of {site}"
+    api = lock.host.engine.api
+    key = f"snapshot of {site}"
     swap = Swap.of(api, (container.id for container in containers if container.is_running), ())
     resting = (container for container in containers if not container.is_running)
     started_by_boot = [container for container in resting if container.restart_policy.get("Name") == "always"]

@@ -184,7 +184,8 @@ class SiteSwitch(threading.Thread):
             self.is_cut_off = True
 
     def _leave_unjudged(self) -> None:
-        balancer, upgrade = self._apply_context.balancer.name, rosterctl("setup")
+        balancer = self._apply_context.balancer.name
+        upgrade = rosterctl("setup")
         self._print(f"warning: not judged, since the balancer on {balancer} is older than 0.7.0: {upgrade} upgrades it")
         self._is_misunderstood = True
         self.decide(Decision.CANCELLED)

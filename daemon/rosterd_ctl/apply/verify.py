@@ -159,7 +159,8 @@ def _has_just_started(container: Container, host: HostState) -> bool:
 
 
 def _crashes(container: Container, host: HostState) -> Iterator[Fault]:
-    name, logs = container.service, rosterctl("logs", container.service)
+    name = container.service
+    logs = rosterctl("logs", container.service)
     has_just_restarted = container.restarts > 0 and _has_just_started(container, host)
     if container.status == "restarting" or has_just_restarted:
         yield Fault(name, f"keeps crashing on {host.name}", logs)

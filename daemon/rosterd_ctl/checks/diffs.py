@@ -30,7 +30,8 @@ class _Diff:
             self._outcome = read_changes(host.engine, container.id)
             self._stale_at = time.monotonic() + FRESH_FACTOR * (time.monotonic() - began_at)
         except ALL_FAILURES as error:
-            self._outcome, self._stale_at = error, began_at
+            self._outcome = error
+            self._stale_at = began_at
         finally:
             self._has_ended.set()
 

@@ -69,7 +69,8 @@ def describe_losses(project: str, endings: Sequence[Ending], diffs: Diffs, limit
     """Return a sentence for each container, on what its removal by hand deletes."""
     sentences = []
     for search in _run_searches(project, endings, diffs, limit_s):
-        host, name = search.ending.host, search.ending.container.name
+        host = search.ending.host
+        name = search.ending.container.name
         sentence = f"Removing {name} on {host.name} deletes what it has stored in no volume"
         listing = docker_on(host.url, "diff", name)
         if not search.is_finished:
@@ -120,9 +121,11 @@ class _Search:
     """Finds the files and the whole folders that one container has stored."""
 
     def __init__(self, project: str, ending: Ending, deadline: float) -> None:
-        self._project, self._deadline = project, deadline
+        self._project = project
+        self._deadline = deadline
         self._calls_left = MAX_FILES
-        self._host, self._container = ending.host, ending.container
+        self._host = ending.host
+        self._container = ending.container
         self._has_certain_file = False
         """One was stored outside any start. A restart may only have written the app's own files again."""
         self.ending = ending

@@ -39,7 +39,8 @@ def _older_images(proposal: Proposal) -> Iterator[Finding]:
 
 def _unpulled_images(proposal: Proposal) -> Iterator[Finding]:
     """Yield one finding for the unchanged services whose tag may have a newer image in its registry."""
-    named, images = proposal.request.named, set()
+    named = proposal.request.named
+    images = set()
     for service in proposal.project.services_named(proposal.request.unpulled):
         tag = service.image.name.rpartition("/")[2].partition(":")[2]
         is_asked_for = service.kind is not Kind.DATA and (not named or service.name in named)

@@ -169,8 +169,11 @@ class Check(Enum):
     def __init__(
         self, public_id: str, deploy: Level | None, rollback: Level | None, restart: Level | None, page: str = ""
     ) -> None:
-        self.id, self.page = public_id, page
-        self._deploy, self._rollback, self._restart = deploy, rollback, restart
+        self.id = public_id
+        self.page = page
+        self._deploy = deploy
+        self._rollback = rollback
+        self._restart = restart
 
     @property
     def levels(self) -> dict[Command, Level | None]:

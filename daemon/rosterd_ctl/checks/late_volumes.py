@@ -88,7 +88,8 @@ def being_saved(found: Sequence[Covered]) -> dict[str, list[str]]:
 
 def decide(proposal: Proposal, found: Sequence[Covered], *, copies_data: bool) -> tuple[list[LateCopy], list[Finding]]:
     """Return the copies that the release has to make, and a finding for each other case."""
-    copies, findings = [], []
+    copies = []
+    findings = []
     for covered in _one_for_all_replicas([each for each in found if not each.stays_missing]):
         obstacle = next(_obstacles(proposal, covered, found), "")
         if copies_data and not obstacle and not covered.has_content:
@@ -114,7 +115,8 @@ def _one_for_all_replicas(found: Sequence[Covered]) -> list[Covered]:
 
 
 def _copy_of(proposal: Proposal, covered: Covered) -> LateCopy:
-    container, target = covered.container, covered.mount.target
+    container = covered.container
+    target = covered.mount.target
     new_mounts = proposal.project.services[container.service].mounts
     others = {*container.mounts, *(mount.target for mount in new_mounts if mount.holds_data)} - {target}
     inner = tuple(sorted(other for other in others if is_within(other, target)))
@@ -163,7 +165,9 @@ def _choice_of_content(
     proposal: Proposal, covered: Covered, found: Sequence[Covered], *, copies_data: bool, can_copy: bool
 ) -> Finding:
     """Return the finding for storage that has files too. After a failed attempt, either side may have later writes."""
-    place, service, named = covered.place, covered.container.service, proposal.request.named
+    place = covered.place
+    service = covered.container.service
+    named = proposal.request.named
     if place.is_volume:
         removal = docker_on(covered.destination.url, "volume", "rm", place.name)
         clear = f"save what you need of it, and delete it with {removal}"

@@ -27,7 +27,8 @@ def findings(proposal: Proposal) -> Iterator[Finding]:
     for step in proposal.plan.all_steps:
         if step.action.keeps_container:
             continue
-        service, replicas = step.service, sum(step.replicas.values())
+        service = step.service
+        replicas = sum(step.replicas.values())
         if service.kind is Kind.SITE and replicas > MAX_REPLICAS:
             fact = f"it would have {replicas} containers, and a deploy switches at most {MAX_REPLICAS}"
             yield Finding(Check.OVER_LIMIT, service.name, fact, "lower its replicas")

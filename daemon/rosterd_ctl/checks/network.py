@@ -39,7 +39,8 @@ def _network_conflicts(project: Project, service: Service, host: HostState) -> I
     """Yield the networks that a host lacks, or has with other settings."""
     for key in service.definition.get("networks", ()):
         network = project.networks[key]
-        name, present = network["name"], host.networks.get(network["name"])
+        name = network["name"]
+        present = host.networks.get(network["name"])
         if network.get("external"):
             if present is None:
                 fact = f"{host.name} lacks the external network {name}"
@@ -75,7 +76,8 @@ def _taken_ports(service: Service, host: HostState) -> Iterator[Finding]:
 
 def _addresses_of_other_hosts(proposal: Proposal, service: Service, host: HostState) -> Iterator[Finding]:
     """Yield the addresses in `ports` that a service takes along to a new host, where Docker may fail to bind them."""
-    released, addresses = proposal.released(service), _host_addresses(service) - {host.address}
+    released = proposal.released(service)
+    addresses = _host_addresses(service) - {host.address}
     if not released or not addresses or host.of(service.name) or host.name in proposal.history.hosts_of(service.name):
         return
     owners = {other.address: other.name for other in proposal.hosts}

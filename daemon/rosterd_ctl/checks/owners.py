@@ -30,7 +30,9 @@ class _Writer:
     """The new version of one service on one host."""
 
     def __init__(self, proposal: Proposal, artifacts: Artifacts, service: Service, state: HostState) -> None:
-        self._artifacts, self._service, self._state = artifacts, service, state
+        self._artifacts = artifacts
+        self._service = service
+        self._state = state
         self._host = host_named(artifacts.hosts, state.name)
         self._placed = proposal.definitions.mounts(service, state)
         self._copies = {copy.target: copy for copy in proposal.plan.late_copies if copy.service == service.name}
@@ -59,7 +61,8 @@ class _Writer:
 
     def _content(self, mount: Mount, storage: Storage) -> Iterator[tuple[str, Entry | None]]:
         """Yield what a new container will find at a mount, by path."""
-        engine, target = self._host.engine, mount.target
+        engine = self._host.engine
+        target = mount.target
         if copy := self._copies.get(target):
             for path in filter(None, (target, copy.example)):
                 yield path, read_entry(engine, copy.container.id, path)
@@ -74,7 +77,8 @@ class _Writer:
 
     def _content_of_other_user(self, old: Container, mount: Mount) -> Iterator[tuple[str, Entry | None]]:
         """Yield a present mount and one of its files, if the old container runs as another user."""
-        engine, is_sent_anew = self._host.engine, mount.source in self._state.untouched
+        engine = self._host.engine
+        is_sent_anew = mount.source in self._state.untouched
         if is_sent_anew or engine.api.inspect_container(old.id)["Config"].get("User") == self._user:
             return
         yield mount.target, read_entry(engine, old.id, mount.target)
@@ -93,7 +97,8 @@ class _Writer:
             return read_entry(self._image_engine, window, mount.target)
 
     def _describe(self, mount: Mount, path: str, entry: Entry) -> Finding:
-        name, (uid, gid) = self._service.name, self._artifacts.user_of(self._service)
+        name = self._service.name
+        (uid, gid) = self._artifacts.user_of(self._service)
         chown = rosterctl("exec", "--user", "0", name, "chown", "-R", f"{uid}:{gid}", mount.target)
         fact = f"its user {uid} cannot write {path} on {self._state.name}, which belongs to user {entry.owner[0]}"
         copy = self._copies.get(mount.target)

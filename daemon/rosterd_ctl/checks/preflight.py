@@ -31,7 +31,8 @@ def findings(proposal: Proposal, hosts: Sequence[Host]) -> Iterator[Finding]:
 
 def _required_paths(proposal: Proposal, host: HostState) -> Iterator[tuple[str, Finding]]:
     """Yield each path that nothing will create, with the finding if it is missing."""
-    definitions, create = proposal.definitions, "mount its disk, or create it there"
+    definitions = proposal.definitions
+    create = "mount its disk, or create it there"
     for service in (service for service in proposal.created if host in proposal.hosts_of(service)):
         for mount in definitions.mounts(service, host):
             if mount.target in service.required_mounts:

@@ -26,7 +26,8 @@ def findings(proposal: Proposal) -> Iterator[Finding]:
 
 def _named_connections(proposal: Proposal, service: Service, host: HostState) -> Iterator[Finding]:
     """Yield the failing connections that the Compose file names."""
-    definitions, started = proposal.definitions, proposal.created_names
+    definitions = proposal.definitions
+    started = proposal.created_names
     for other in definitions.remote_needs(service, host):
         if other.kind is Kind.MIGRATION or (other.kind is Kind.WORKER and not other.offered_ports):
             continue  # nothing listens there, so this is only an order of starts
@@ -36,7 +37,8 @@ def _named_connections(proposal: Proposal, service: Service, host: HostState) ->
 
 def _likely_connections(proposal: Proposal, service: Service, host: HostState) -> Iterator[Finding]:
     """Yield the connections that would fail, although the file names none. An app may have them in its source."""
-    definitions, started = proposal.definitions, proposal.created_names
+    definitions = proposal.definitions
+    started = proposal.created_names
     for other in definitions.remote_peers(service, host, _likely_peers(proposal.project, service)):
         if not _is_front_of(proposal.project, service, other):
             yield from _if_unreachable(Check.UNREACHABLE_PEER, definitions, service, host, other, started)
@@ -44,7 +46,8 @@ def _likely_connections(proposal: Proposal, service: Service, host: HostState) -
 
 def _connections_to_apps(proposal: Proposal) -> Iterator[Finding]:
     """Yield each site that cannot reach its app from one of its hosts. Requests fail there, even if nothing changes."""
-    definitions, project = proposal.definitions, proposal.project
+    definitions = proposal.definitions
+    project = proposal.project
     started = {step.service.name for step in proposal.plan.all_steps}
     for site in project.services_of_kind(Kind.SITE):
         for host in proposal.hosts_of(site):
@@ -88,7 +91,8 @@ def _if_unreachable(
     check: Check, definitions: Definitions, service: Service, host: HostState, other: Service, started: Collection[str]
 ) -> Iterator[Finding]:
     """Yield a finding if a service on this host cannot reach another one."""
-    project, remedies = definitions.project, []
+    project = definitions.project
+    remedies = []
     if remedy := _port_remedy(definitions, other, started):
         remedies.append(remedy)
     for end in (service, other):

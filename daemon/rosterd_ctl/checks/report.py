@@ -26,7 +26,8 @@ class Report:
     """The findings of one command. `has_steps` is false for a plan with nothing to do."""
 
     def __init__(self, consent: Consent, *, has_steps: bool = True) -> None:
-        self._consent, self._has_steps = consent, has_steps
+        self._consent = consent
+        self._has_steps = has_steps
         self._levels: dict[Finding, Level] = {}
 
     def add(self, findings: Iterable[Finding]) -> None:

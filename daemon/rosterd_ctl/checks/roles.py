@@ -145,7 +145,8 @@ def _possible_store(proposal: Proposal, service: Service) -> Iterator[Finding]:
 def _undeclared_job(proposal: Proposal, service: Service) -> Iterator[Finding]:
     if not _is_job(service, proposal.history):
         return
-    project, name = proposal.project, service.name
+    project = proposal.project
+    name = service.name
     dependents = [user for user in project.services_named(project.users_of(service)) if name in user.needs]
     if any(user.kind is Kind.SITE or units.sites_of(project, user) for user in dependents):
         remedy = "Give it `x-rosterd: {kind: migration}`, so that a rollback does not run it again"

@@ -47,7 +47,9 @@ def ended_drains(proposal: Proposal, serving: Serving) -> Iterator[Finding]:
 
 def _drift(proposal: Proposal) -> Iterator[Finding]:
     """Yield how the hosts differ from the last release, unless the advice would be this very command."""
-    request, hosts, history = proposal.request, proposal.hosts, proposal.history
+    request = proposal.request
+    hosts = proposal.hosts
+    history = proposal.history
     restarted = request.named if request.is_restart else ()
     departing = [name for name in history.services if proposal.has_left(name)]
     rolled_back = proposal.created if request.is_rollback else ()
@@ -77,7 +79,8 @@ def _missing_restart_policy(service: Service, history: History) -> Iterator[Find
 def _broken_attachments(proposal: Proposal, service: Service, host: HostState) -> Iterator[Finding]:
     """Yield the uses of another container, as by `network_mode` or `links`, that a release would break."""
     linked = {link.partition(":")[0] for link in service.definition.get("links", ())}
-    project, used = proposal.project, service.attached_to | linked
+    project = proposal.project
+    used = service.attached_to | linked
     for other in project.services_named([*used, *project.attachers_of(service)]):
         if other.name in used and host not in proposal.hosts_of(other):
             fact = f"it uses the container of {other.name}, on another host"

@@ -66,7 +66,8 @@ class Clash:
 
 def findings(proposal: Proposal) -> Iterator[Finding]:
     """Yield the clashes of the project as it would run after the release."""
-    hosts, history = proposal.hosts, proposal.history
+    hosts = proposal.hosts
+    history = proposal.history
     others = _other_endpoints(hosts, proposal.request.neighbours)
     if not others:
         return
@@ -132,10 +133,12 @@ def _clashes_of_name(name: str, ours: Endpoint, theirs: Endpoint, everyone: Sequ
     def clash(network: Network, user: str = "") -> Clash:
         return Clash(name, network, theirs.project, ours.service, user, theirs.is_down)
 
-    our_networks, their_networks = ours.networks_with(name), theirs.networks_with(name)
+    our_networks = ours.networks_with(name)
+    their_networks = theirs.networks_with(name)
     yield from map(clash, sorted(our_networks & their_networks))
     for user in everyone:
-        to_ours, to_theirs = our_networks.intersection(user.names), their_networks.intersection(user.names)
+        to_ours = our_networks.intersection(user.names)
+        to_theirs = their_networks.intersection(user.names)
         if to_ours and to_theirs and _looks_up(user, name, (ours, theirs)):
             to_stranger = to_theirs if user.project == ours.project else to_ours
             title = user.service if user.service == user.project else f"{user.service} of {user.project}"

@@ -87,7 +87,8 @@ def _changed_mounts(definitions: Definitions, service: Service, host: HostState)
 def _volume_conflicts(project: Project, service: Service, host: HostState) -> Iterator[Finding]:
     """Yield the volumes that a host lacks, or has with another driver."""
     for name in (mount.source for mount in service.mounts if mount.storage is Storage.VOLUME and mount.source):
-        volume, present = project.volumes[name], host.volumes.get(name)
+        volume = project.volumes[name]
+        present = host.volumes.get(name)
         if volume.get("external"):
             if present is None:
                 fact = f"{host.name} lacks the external volume {name}"
@@ -111,11 +112,13 @@ def _mounted_sources(service: Service, host: HostState) -> set[str]:
 def _foreign_data(proposal: Proposal, service: Service, host: HostState) -> Iterator[Finding]:
     """Yield the new mounts that would take another project's data. Its records count while it has no container."""
     owners = proposal.request.neighbours.get(host.name, Neighbours()).data_owners
-    recorded, mounted = host.data.get(service.name, {}).values(), _mounted_sources(service, host)
+    recorded = host.data.get(service.name, {}).values()
+    mounted = _mounted_sources(service, host)
     for mount in proposal.definitions.mounts(service, host):
         if not mount.holds_data or mount.source in mounted:
             continue
-        writes, has_writer = f"writes {mount.source} on {host.name}", False
+        writes = f"writes {mount.source} on {host.name}"
+        has_writer = False
         for other in host.neighbours:
             if any(theirs.holds_data and theirs.source == mount.source for theirs in other.mounts.values()):
                 has_writer = True

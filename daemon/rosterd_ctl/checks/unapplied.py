@@ -37,7 +37,8 @@ def findings(proposal: Proposal) -> Iterator[Finding]:
 def _inactive_migrations(project: Project, inactive: Document, history: History) -> Iterator[str]:
     """Yield each migration whose profile is not on. `inactive` has the definitions of such services."""
     for name, definition in inactive.items():
-        keys, released = definition.get(EXTENSION), history.project_with(name)
+        keys = definition.get(EXTENSION)
+        released = history.project_with(name)
         is_declared = isinstance(keys, dict) and keys.get("kind") == Kind.MIGRATION
         is_awaited = any(service.needs.get(name) == COMPLETED for service in project.services.values())
         has_migrated = released is not None and released.services[name].kind is Kind.MIGRATION
@@ -77,7 +78,8 @@ def edits_before_restart(restarted: Sequence[Service], config: Document) -> Iter
 
 
 def _edits_of(service: Service, written: Document) -> Iterator[str]:
-    released, variables = service.definition.get("environment", {}), written.get("environment", {})
+    released = service.definition.get("environment", {})
+    variables = written.get("environment", {})
     for name in sorted({*released, *variables}):
         is_only_unset_here = name in variables and variables[name] is None
         if released.get(name) != variables.get(name) and not is_only_unset_here:

@@ -68,7 +68,8 @@ def _with_details(covered: Covered, project: Project, hosts: Sequence[Host]) -> 
     """Add what the storage has, and what would spoil a copy."""
     storage = Place(covered.destination.name, project.device_of(covered.mount) or covered.mount.source)
     is_used = bool(storage.name) and has_content(storage, hosts)
-    host, journal = host_named(hosts, covered.host.name), ""
+    host = host_named(hosts, covered.host.name)
+    journal = ""
     remaps_owners = "name=userns" in (host.engine.api.info().get("SecurityOptions") or ())
     if covered.is_file:
         with ignore_failure("the copy itself looks again", HTTPError):

@@ -71,7 +71,8 @@ def _changed_variables(proposal: Proposal, service: Service) -> list[str]:
 
 def _replaced_secrets(proposal: Proposal, service: Service) -> list[str]:
     """Return the targets of the secrets that get another content."""
-    secrets, released = [mount for mount in service.mounts if mount.is_secret], proposal.released(service)
+    secrets = [mount for mount in service.mounts if mount.is_secret]
+    released = proposal.released(service)
     if released and not proposal.has_containers(service):
         return sorted(secret.target for secret in secrets if secret not in released.mounts)
     targets = set()

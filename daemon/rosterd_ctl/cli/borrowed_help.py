@@ -70,7 +70,8 @@ def _options_of(command: click.Command) -> list[click.Option]:
 def host_help(context: click.Context) -> str:
     from rosterd_ctl.cluster.settings import LOCAL
 
-    name, usage = str(context.command.name), usage_of_script()
+    name = str(context.command.name)
+    usage = usage_of_script()
     form, meaning = usage[name]
     rows = []
     for option, text in usage.values():

@@ -62,7 +62,8 @@ def current_session(
     running = click.get_current_context().command
     if not isinstance(running, DeclaredCommand):
         raise TypeError(f"the command {running.name} declares no needs")
-    needs, selection = needs or running.needs, chosen_project()
+    needs = needs or running.needs
+    selection = chosen_project()
     with contextlib.ExitStack() as stack:
         logins = Logins(stack)
         with in_background(_load_session):

@@ -69,7 +69,8 @@ def stays(running: Build, offered: Build) -> bool:
 
 def downgrade(running: Build, offered: Build) -> str:
     """Return the words for a replacement that needs the user's consent, and nothing for an upgrade."""
-    before, after = _numbers_in(running.version), _numbers_in(offered.version)
+    before = _numbers_in(running.version)
+    after = _numbers_in(offered.version)
     if before != after:
         goes_back = after < before
     elif offered.is_named:

@@ -69,15 +69,20 @@ def steps_for(
     for url, member in found.items():
         address = addresses.get(url, "")
         if url == founder:
-            action, has_balancer = Action.FOUND, True
+            action = Action.FOUND
+            has_balancer = True
         elif member is None:
-            action, has_balancer = Action.JOIN, url in balancers
+            action = Action.JOIN
+            has_balancer = url in balancers
         elif url == successor:
-            action, has_balancer = Action.SUCCEED, True
+            action = Action.SUCCEED
+            has_balancer = True
         elif url in balancers and not member.has_balancer:
-            action, has_balancer = Action.REJOIN, True
+            action = Action.REJOIN
+            has_balancer = True
         else:
-            action, has_balancer = Action.KEEP, member.has_balancer
+            action = Action.KEEP
+            has_balancer = member.has_balancer
             if address == member.address:
                 address = ""
         old_address = member.address if member and address not in ("", member.address) else ""

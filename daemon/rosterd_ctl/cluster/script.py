@@ -28,7 +28,8 @@ SCRIPT: Final = Path(__file__).parent.with_name("rosterd-host")
 def require(engine: Engine, *arguments: str, text: str = "") -> str:
     """Run `rosterd-host` with the images that were sent, and return its output, which may be a token."""
     names = {"ROSTERD_BALANCER_IMAGE": BALANCER_IMAGE, "ROSTERD_REGISTRAR_IMAGE": REGISTRAR_IMAGE}
-    command, environ = ["sh", str(SCRIPT), *arguments], _environ(engine) | names | {"ROSTERD_HIDE_TOKEN": "1"}
+    command = ["sh", str(SCRIPT), *arguments]
+    environ = _environ(engine) | names | {"ROSTERD_HIDE_TOKEN": "1"}
     pipe = subprocess.PIPE
     with open_process(command, environ, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as script:
         with cast("IO[str]", script.stdin) as stdin:

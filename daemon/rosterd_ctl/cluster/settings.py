@@ -171,7 +171,10 @@ def _archive_of(files: Files, owner: int = 0) -> bytes:
     with tarfile.open(fileobj=archive, mode="w") as tar:
         for name in sorted(files, key=lambda name: name == MAIN):
             entry = tarfile.TarInfo(name)
-            entry.size, entry.mtime, entry.uid, entry.gid = len(files[name]), int(time.time()), owner, GROUP
+            entry.size = len(files[name])
+            entry.mtime = int(time.time())
+            entry.uid = owner
+            entry.gid = GROUP
             entry.mode = 0o750 if files[name].startswith((b"#!", b"\x7fELF")) else 0o640
             tar.addfile(entry, io.BytesIO(files[name]))
     return archive.getvalue()

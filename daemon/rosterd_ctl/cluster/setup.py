@@ -94,7 +94,9 @@ class _Setup:
     def __init__(
         self, local: Engine, engines: Mapping[str, Engine], targets: Targets, files: settings.Files, projects: set[str]
     ) -> None:
-        self._local, self._engines, self._projects = local, engines, projects
+        self._local = local
+        self._engines = engines
+        self._projects = projects
         self._members, self._found = _survey(engines)
         self._declared = targets.addresses
         self._moves = _moves_among(self._hosts, targets.addresses)
@@ -139,7 +141,8 @@ class _Setup:
     def try_settings(self, supply: Supply) -> None:
         """Check them with the image that each balancer would run, where that image is. Raises Refused."""
         for step in self._with_balancer:
-            files, need = self._settings_of(step), _need_of(supply, step, BALANCER_IMAGE)
+            files = self._settings_of(step)
+            need = _need_of(supply, step, BALANCER_IMAGE)
             if need.running and need.is_met:
                 settings.check(self._engines[step.url], need.running.id, files)
             elif files:

@@ -42,7 +42,8 @@ def deploy(
     """Release the named services, or the whole project. The hosts are read during the build."""
     require_valid_keys(session.chosen.targets.accepted)
     checkout, reading, findings = _read_with_own_name(session)
-    targets, config = session.chosen.targets, reading.config
+    targets = session.chosen.targets
+    config = reading.config
     if unknown := sorted(set(named) - config["services"].keys()):
         known = ", ".join(config["services"])
         raise Refused(f"the project has no service {unknown[0]}: name one of {known}, or give its --profile")
@@ -63,12 +64,15 @@ def deploy(
 
 def _build(session: Session, checkout: Checkout, config: Document, named: Sequence[str], suffix: str) -> _Built:
     """Build or pull the images, under names with this suffix. Raises Refused."""
-    targets, artifacts, faults = session.chosen.targets, session.artifacts, local_images.BuildFaults()
+    targets = session.chosen.targets
+    artifacts = session.artifacts
+    faults = local_images.BuildFaults()
     engines = [host.engine for host in session.hosts if host.url in (*targets.hosts, *targets.others)]
     own_images = {image_of(config, name) for name, service in config["services"].items() if "build" in service}
     rebuilt = [name for name in named or config["services"] if image_of(config, name) in own_images]
     with session.reading_ahead(rebuilt):
-        local, platform = artifacts.local(), platform_of(engines)
+        local = artifacts.local()
+        platform = platform_of(engines)
         unpulled = local_images.unpulled(local, config)
         try:
             images, artifacts.built = local_images.prepare(local, checkout, config, platform, suffix, faults)
@@ -82,7 +86,8 @@ def _build(session: Session, checkout: Checkout, config: Document, named: Sequen
 
 def _make_request(session: Session, checkout: Checkout, config: Document, sources: Sources, built: _Built) -> Request:
     """Return the request to release all services."""
-    targets, seen = session.chosen.targets, session.survey()
+    targets = session.chosen.targets
+    seen = session.survey()
     project = resolve_project(session.artifacts, seen, built.images, sources, checkout.folder)
     off_profile = checkout.inactive_definitions({*config["services"], *config.get(SCALED_TO_ZERO, ())})
     request = Request(
@@ -100,7 +105,8 @@ def _make_request(session: Session, checkout: Checkout, config: Document, source
 
 def _read_with_own_name(session: Session) -> tuple[Checkout, Reading, list[Finding]]:
     """Return the checkout and its file with the name after -p as COMPOSE_PROJECT_NAME, as far as the hosts allow."""
-    chosen, project = session.chosen, session.project
+    chosen = session.chosen
+    project = session.project
     unaided = Reading(chosen.config, chosen.written)
     overridden = chosen.checkout.overridden_name()
     if not overridden:
@@ -112,9 +118,11 @@ def _read_with_own_name(session: Session) -> tuple[Checkout, Reading, list[Findi
 
     checkout = chosen.checkout.named(project)
     named, as_overridden = in_parallel(read, [checkout, chosen.checkout.named(overridden)])
-    seen, reading = session.survey(), named
+    seen = session.survey()
+    reading = named
     if was_released_as(unaided, named, seen.states, seen.history):
-        checkout, reading = chosen.checkout, unaided
+        checkout = chosen.checkout
+        reading = unaided
     reading = with_recorded_places(reading, [named, as_overridden], seen.states, seen.history)
     findings = [] if reading == named else [checkout_findings.of_other_name(project, overridden)]
     return checkout, reading, findings

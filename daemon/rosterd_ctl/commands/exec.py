@@ -75,7 +75,8 @@ def _container_to_enter(session: Session, service: str, index: int | None) -> on
 
 def run(session: Session, call: Call, entrypoint: str | None) -> int:
     """Run a command in a new container, and return its exit code. The engine removes the container at its end."""
-    seen, urls = session.survey(), session.chosen.selection.hosts
+    seen = session.survey()
+    urls = session.chosen.selection.hosts
     with naming_losses(session):
         job = one_off.one_off(
             call.service, seen.states, seen.history, urls, has_command=bool(call.command or entrypoint)

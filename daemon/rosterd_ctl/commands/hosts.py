@@ -35,7 +35,9 @@ class ProjectHosts:
     seen: Survey
 
     def __init__(self, targets: Targets, connections: Connections, skipped: Collection[str] = ()) -> None:
-        self._targets, self._connections, self._skipped = targets, connections, skipped
+        self._targets = targets
+        self._connections = connections
+        self._skipped = skipped
         self._served: Serving | None = None
         self.reached: list[Host] = []
         """Hosts that are found later are added to this very list."""
@@ -170,9 +172,11 @@ class ProjectHosts:
 
         The records on a copy of a disk lead to the original's cluster, which a command for the copy must not touch.
         """
-        found, results = [], self._try_each(list(urls.values()))
+        found = []
+        results = self._try_each(list(urls.values()))
         for name, url in urls.items():
-            host, where = results[url], url or "this machine"
+            host = results[url]
+            where = url or "this machine"
             if isinstance(host, Refused) or host.name != name:  # the URL may have passed to another host
                 self.unreached[url] = f"{name} does not respond at {where} (--on gives another URL)"
             elif not are_in_one_cluster(host, self.reached[0]):

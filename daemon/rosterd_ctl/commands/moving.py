@@ -23,7 +23,9 @@ class Moving:
     """Prepares a plan for moves: `request`, `states` and `history` are what the planner has to see. Raises Refused."""
 
     def __init__(self, session: Session, request: Request, *, copies_data: bool, allows_new_data: bool) -> None:
-        self._session, self.request, self.copies_data = session, request, copies_data
+        self._session = session
+        self.request = request
+        self.copies_data = copies_data
         self._given_up: list[FailedMove] = []
         self._findings: list[Finding] = []
         if copies_data:
@@ -50,7 +52,8 @@ class Moving:
             self._session.found.add_recorded({host for name in history.services for host in history.hosts_of(name)})
 
     def _failed_moves(self) -> Iterator[FailedMove]:
-        seen, project = self._session.seen, self.request.project
+        seen = self._session.seen
+        project = self.request.project
         if self.request.is_rollback:
             project = roles.project_to_restore(project, seen.history)
         return failed_moves(project, self.request.urls, seen.states, seen.history, seen.ledger)

@@ -235,11 +235,14 @@ _ARCHIVED: Final = "a balancer's key, certificates and sites, for all projects, 
 def for_balancer_command(name: str, arguments: Collection[str] = ()) -> Needs:
     """Return the declaration of a command that a balancer carries out. With --on, it asks no other balancer."""
     if name in _REACH_ALL_BALANCERS and "--local" not in arguments:
-        acts_on, follows = "the whole cluster, for all projects and on all balancers", [Option.ENV_FILE]
+        acts_on = "the whole cluster, for all projects and on all balancers"
+        follows = [Option.ENV_FILE]
     elif name in RUN_ON_EACH_BALANCER:
-        acts_on, follows = "whole balancers, with all their projects", [Option.ENV_FILE, Option.ON]
+        acts_on = "whole balancers, with all their projects"
+        follows = [Option.ENV_FILE, Option.ON]
     else:
-        acts_on, follows = "a whole balancer, with all its projects", [Option.ENV_FILE, Option.ON]
+        acts_on = "a whole balancer, with all its projects"
+        follows = [Option.ENV_FILE, Option.ON]
     return Needs(
         acts_on=acts_on,
         follows=follows,

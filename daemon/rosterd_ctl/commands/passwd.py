@@ -20,7 +20,8 @@ def set_password(session: Session, file: Path, user: str) -> None:
     if not file.resolve().is_relative_to(folder.resolve()):
         raise Refused(f"the balancers get only the files in {folder}: name one there, such as {settings.LOCAL}/users")
     name = file.resolve().relative_to(folder.resolve()).as_posix()
-    balancers, first = [host for host in session.hosts if host.settings], session.balancer
+    balancers = [host for host in session.hosts if host.settings]
+    first = session.balancer
     before = file.read_bytes() if file.exists() else settings.read_balancer(first).get(name, b"")
     confirm(list(settings.Edit({name: before}, balancers).overwritten()), yes=session.options.yes)
     if sys.stdin.isatty():

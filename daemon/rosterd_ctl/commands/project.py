@@ -68,7 +68,8 @@ def _read(needs: Needs, selection: Selection) -> ChosenProject:
 
 def _notes_on_options(command: str, needs: Needs, chosen: ChosenProject) -> Iterator[str]:
     """Yield a line for each given option that does less than it suggests."""
-    selection, name = chosen.selection, chosen.targets.name
+    selection = chosen.selection
+    name = chosen.targets.name
     acts_on = needs.acts_on.format(project=name or "the project")
     if chosen.has_empty_name:
         effect = f"so the project is {name}" if name else "and has no effect"

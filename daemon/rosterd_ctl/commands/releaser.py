@@ -59,7 +59,8 @@ def release_version(  # noqa: PLR0913  the optional ones are keywords
     """Plan the release of another version, and carry it out. Raises CtlError unless that version runs in the end."""
     with naming_losses(session):
         moving = Moving(session, request, copies_data=copies_data, allows_new_data=allows_new_data)
-        request, states = moving.request, moving.states
+        request = moving.request
+        states = moving.states
         if allows_new_data:
             states = [state.without_missing() for state in states]
         request = with_neighbours(session, request)
@@ -95,8 +96,12 @@ class Releaser(Change):
         rollback_to: int | None = None,
         moving: Moving | None = None,
     ) -> None:
-        self._session, self._proposal, self._request = session, proposal, proposal.request
-        self._commit, self._rollback_to, self._moving = commit, rollback_to, moving
+        self._session = session
+        self._proposal = proposal
+        self._request = proposal.request
+        self._commit = commit
+        self._rollback_to = rollback_to
+        self._moving = moving
         self._served_before = session.found.served()
         self._plan, self._report = check_plan(session, proposal, findings, moving)
 
@@ -150,7 +155,8 @@ class Releaser(Change):
         return self._session.seen.container_ids == planned_for.container_ids
 
     def act(self, records: Records) -> None:
-        session, plan = self._session, self._plan
+        session = self._session
+        plan = self._plan
         self._release = self._new_release()
         records.ledger = session.remove_retired()
         session.artifacts.send_files(plan.definitions, plan.created)
@@ -189,7 +195,8 @@ class Releaser(Change):
     # --- what is recorded before the first step --------------------------------------------------------------------
 
     def _new_release(self) -> Release:
-        plan, seen = self._plan, self._session.seen
+        plan = self._plan
+        seen = self._session.seen
         running = {step.service.image.fingerprint for step in plan.all_steps}
         for state in seen.states:
             running.update(state.fingerprints.values())
@@ -234,7 +241,8 @@ class Releaser(Change):
 
     def _is_excused(self, fault: Fault) -> bool:
         """Return whether a fault from before this run must not fail it."""
-        request, name = self._request, fault.service
+        request = self._request
+        name = fault.service
         is_left_alone = name in request.inactive or (bool(request.named) and name not in request.named)
         is_routed = has_route(self._plan.result.services[name].labels)
         return is_left_alone or is_routed or fault.is_only_unhealthy

@@ -50,7 +50,8 @@ class _Plan:
 
 def restore(session: Session, number: int, *, starts: bool) -> None:
     """Restore a snapshot. Without `starts`, the containers that write to its data stay stopped."""
-    project, named = session.project, list(session.hosts)
+    project = session.project
+    named = list(session.hosts)
     lists = in_parallel(lambda host: list_snapshots(host, project), named)
     found = {host: copies for host, copies in zip(named, lists, strict=True) if _numbered(copies, number)}
     if not found:
@@ -91,11 +92,15 @@ class _Restore(Change):
     _desired: list[DesiredService]
 
     def __init__(self, session: Session, host: Host, plan: _Plan, *, starts: bool) -> None:
-        self._session, self._host, self._plan, self._starts = session, host, plan, starts
+        self._session = session
+        self._host = host
+        self._plan = plan
+        self._starts = starts
         self._site = plan.copy.site
 
     def question(self) -> Question:
-        plan, copy = self._plan, self._plan.copy
+        plan = self._plan
+        copy = self._plan.copy
         age = format_age(self._host.engine.now() - copy.taken_at)
         time = datetime.fromtimestamp(copy.taken_at, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
         loss = (
@@ -128,7 +133,8 @@ class _Restore(Change):
         return uninterrupted()
 
     def act(self, records: Records) -> None:
-        plan, api = self._plan, self._host.engine.api
+        plan = self._plan
+        api = self._host.engine.api
         self._desired = self._services_to_verify()
         if not self._starts:
             Swap.of(api, (container.id for container in self._writers()), ()).stop_old(api)
@@ -142,7 +148,8 @@ class _Restore(Change):
     @contextlib.contextmanager
     def _recorded(self, records: Records, users: Sequence[Container]) -> Iterator[None]:
         """Record whose data the site gets. That comes first, since the host ends a restore without this command."""
-        copy, before = self._plan.copy, records.ledger.restores
+        copy = self._plan.copy
+        before = records.ledger.restores
         own = _own(users, self._session.project)
         writers = {user.service for user in own if snapshot_checks.may_write(user.mounts.values(), copy.sources)}
         names = tuple(sorted(writers or {self._site}))
@@ -169,7 +176,8 @@ class _Restore(Change):
             lines = [f"{restored}, but does not work with it", *map(str, faults), f"To take that back, run {undo}"]
             raise CtlError("\n".join(lines))
         print_message(f"done: {restored}, and {replaced}")
-        state, history = self._state(), self._session.seen.history
+        state = self._state()
+        history = self._session.seen.history
         advice = [describe_restored(service, [state], history) for service in state.restored]
         if any(advice):
             print_message("\n".join(filter(None, advice)))
@@ -191,7 +199,9 @@ class _Restore(Change):
         names = {self._site, *(container.service for container in _own(self._plan.stopped, self._session.project))}
         if not self._starts:
             names -= {self._site, *(container.service for container in self._writers())}
-        state, history, services = self._state(), self._session.seen.history, {}
+        state = self._state()
+        history = self._session.seen.history
+        services = {}
         for container in state.containers:
             project = history.project_with(container.service, container.release)
             if project and container.is_running and container.service in names:

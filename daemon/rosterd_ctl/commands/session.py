@@ -77,7 +77,10 @@ class Session:
     """One run of one command. It connects to the hosts when they are first needed."""
 
     def __init__(self, needs: Needs, chosen: ChosenProject, options: Options, connections: Connections) -> None:
-        self._needs, self.chosen, self.options, self._connections = needs, chosen, options, connections
+        self._needs = needs
+        self.chosen = chosen
+        self.options = options
+        self._connections = connections
         self._read_ahead_at: float | None = None
         self.diffs = Diffs()
         self.began_at = time.monotonic()
@@ -214,13 +217,16 @@ class Session:
         self, faults_in: Callable[[Observation], list[Fault]], patience_s: Callable[[Fault], float]
     ) -> list[Fault]:
         """Observe the project, from the last survey on, until each fault has passed or has had its time."""
-        began_at, is_first, faults = time.monotonic(), True, list[Fault]()
+        began_at = time.monotonic()
+        is_first = True
+        faults = list[Fault]()
 
         def is_settled() -> bool:
             nonlocal is_first, faults
             if not is_first:
                 self.found.read_with_balancers()
-            is_first, faults = False, faults_in(self.observe())
+            is_first = False
+            faults = faults_in(self.observe())
             return all(time.monotonic() >= began_at + patience_s(fault) for fault in faults)
 
         wait_until(is_settled, limit_s=None, poll_s=POLL_S)

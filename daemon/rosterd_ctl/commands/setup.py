@@ -12,7 +12,8 @@ from rosterd_ctl.remote.hosts import AGENT
 
 
 def set_up(session: Session, *, opened: Sequence[str], rebuild: bool) -> None:
-    chosen, options = session.chosen, session.options
+    chosen = session.chosen
+    options = session.options
     may_have_lost_hosts = chosen.targets.dotted_keys and chosen.targets.urls == [OWN_ENGINE]
     if may_have_lost_hosts and not session.local_engine.container(AGENT):
         raise Refused("nothing was changed, since this would set up your own machine: correct the keys above")

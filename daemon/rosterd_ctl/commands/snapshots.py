@@ -24,7 +24,8 @@ def show(session: Session) -> None:
     project = session.project
 
     def rows_of(host: Host) -> list[tuple[str, ...]]:
-        copies, now = list_snapshots(host, project), host.engine.now()
+        copies = list_snapshots(host, project)
+        now = host.engine.now()
         rows: list[tuple[str, ...]] = []
         for copy in copies:
             facts = format_age(now - copy.taken_at), snapshots.megabytes(copy.size), format_origin(copy.release)

@@ -33,7 +33,8 @@ ADVICE_LIMIT_S: Final = 5.0
 
 def check_release(session: Session, proposal: Proposal, *, copies_data: bool) -> tuple[list[LateCopy], list[Finding]]:
     """Return the copies that a release has to make, and the findings on files that it would cover or lose."""
-    consent, covered = session.consent(proposal.command), []
+    consent = session.consent(proposal.command)
+    covered = []
     if proposal.needs(Check.COVERED_FILES):
         covered = list(find_covered(proposal, session.hosts, session.diffs, copies_data=copies_data))
     copies, findings = late_volumes.decide(proposal, covered, copies_data=copies_data)

@@ -90,7 +90,8 @@ class Definitions:
     def remote_peers(self, service: Service, host: HostState, among: set[str]) -> list[Service]:
         """Return the services of other hosts that this one could connect to, if they ran on its own."""
         remote = among - self._services_by_host.get(host.name, set())
-        networks, peers = service.networks, []
+        networks = service.networks
+        peers = []
         for name in sorted(self.project.services.keys() & remote):
             other = self.project.services[name]
             if self.placement.hosts[name] and other.kind is not Kind.MIGRATION and other.networks & networks:

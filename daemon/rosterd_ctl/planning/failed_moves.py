@@ -48,7 +48,8 @@ def open_moves(history: History, ledger: Ledger) -> Iterator[tuple[str, str, str
     """Yield each service whose move no kept release has ended, with its old host and its new one."""
     for name, origins in _open_origins(history, ledger).items():
         present = set(history.layout.data_hosts.get(name, ()))
-        left, entered = set(origins) - present, present - set(origins)
+        left = set(origins) - present
+        entered = present - set(origins)
         if len(left) == len(entered) == 1:
             yield name, left.pop(), entered.pop()
 
@@ -57,13 +58,17 @@ def failed_moves(
     project: Project, urls: Sequence[str], hosts: Sequence[HostState], history: History, ledger: Ledger
 ) -> Iterator[FailedMove]:
     """Yield the moves from which there is a way back. `urls` are the project's hosts."""
-    by_name, layout = {host.name: host for host in hosts}, history.layout
+    by_name = {host.name: host for host in hosts}
+    layout = history.layout
     live = {None, *(release.number for release in history.live_releases)}
     for name, old_host, new_host in open_moves(history, ledger):
         if name not in project.services or old_host not in by_name:
             continue
-        service, old, new = project.services[name], by_name[old_host], by_name.get(new_host)
-        originals, containers = _places(old, service, layout), new.all_of(name) if new else []
+        service = project.services[name]
+        old = by_name[old_host]
+        new = by_name.get(new_host)
+        originals = _places(old, service, layout)
+        containers = new.all_of(name) if new else []
         if _lacks_any(old, originals) or any(container.release in live for container in containers):
             continue
         copies = _places(new, service, layout) if new else None

@@ -90,7 +90,9 @@ def _changed_hosts(definitions: Definitions, service: Service, history: History)
 
 def plan_moves(definitions: Definitions, hosts: Sequence[HostState], history: History) -> list[Move]:
     """Return a move for each service with mounts that exchanges one host for one other. Raises Refused."""
-    project, by_name, moves = definitions.project, {host.name: host for host in hosts}, []
+    project = definitions.project
+    by_name = {host.name: host for host in hosts}
+    moves = []
     for name, service in project.services.items():
         left, entered = _changed_hosts(definitions, service, history)
         if not left or not entered or not service.mounts:
@@ -115,7 +117,9 @@ def _why_no_move(service: str, left: Sequence[str], entered: Sequence[str]) -> s
 
 
 def _plan_move(definitions: Definitions, service: Service, old: HostState, new: HostState, before: Layout) -> Move:
-    sources, copies, uncopied = sources_on(old, service, before), {}, {}
+    sources = sources_on(old, service, before)
+    copies = {}
+    uncopied = {}
     for mount, placed in zip(service.mounts, definitions.mounts(service, new), strict=True):
         source = sources.get(mount.target)
         if source and _is_copied(mount, definitions.project):

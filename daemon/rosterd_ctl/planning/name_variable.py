@@ -47,7 +47,8 @@ def with_recorded_places(
     reading: Reading, alternatives: Sequence[Reading], hosts: Sequence[HostState], history: History
 ) -> Reading:
     """Return a reading with those volumes, paths and networks of the alternatives that the project has in its place."""
-    recorded, result = _recorded_places(reading.config["services"], hosts, history), deepcopy(reading)
+    recorded = _recorded_places(reading.config["services"], hosts, history)
+    result = deepcopy(reading)
     for alternative in alternatives:
         other_places = dict(_places(alternative))
         for position, (resolved, written) in _places(result):

@@ -76,7 +76,8 @@ def _next_layout(
         if project.data_of(service):
             data_hosts[name] = tuple(host.name for host in placed[name])
     with_services = _hosts_running(project.services, placed, hosts)
-    urls, paths = {}, dict(before.paths)
+    urls = {}
+    paths = dict(before.paths)
     for host in hosts:
         if host.containers or host in with_services:
             urls[host.name] = host.url

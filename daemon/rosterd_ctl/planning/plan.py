@@ -213,7 +213,9 @@ class Planner:
     """Makes the plan of a deploy or a rollback. `RestartPlanner` varies it."""
 
     def __init__(self, request: Request, hosts: Sequence[HostState], history: History) -> None:
-        self._request, self._hosts, self._history = request, hosts, history
+        self._request = request
+        self._hosts = hosts
+        self._history = history
         self._new_data = roles.new_data(request.declared_data, history)
         self._released = roles.with_data(history.current or Project(request.project.name, {}), self._new_data)
         self._definitions = self._make_definitions()
@@ -225,7 +227,9 @@ class Planner:
         self._placed = self._definitions.placement.hosts
 
     def _make_definitions(self) -> Definitions:
-        request, hosts, history = self._request, self._hosts, self._history
+        request = self._request
+        hosts = self._hosts
+        history = self._history
         if request.is_rollback:
             project = roles.project_to_restore(request.project, history, self._new_data)
         else:
@@ -249,7 +253,8 @@ class Planner:
         all_steps = _with_apps(steps)
         stopped = {departure.service for step in all_steps for departure in step.departures}
         removed = sorted(stopped.union(self._removed))
-        created, stepped = _created_by(all_steps), {step.service.name for step in all_steps}
+        created = _created_by(all_steps)
+        stepped = {step.service.name for step in all_steps}
         started = {service.name for service in created}
         untouched = [service for name, service in self._services.items() if name not in started]
         outdated = [service for service in untouched if not self._is_current(service)]
@@ -543,7 +548,8 @@ class Planner:
     @cached_property
     def _nearest_pending(self) -> dict[str, list[str]]:
         """For each service: itself if it is pending, or else the first pending ones along its dependencies."""
-        nearest, settled = {}, {}
+        nearest = {}
+        settled = {}
         for name, service in self._services.items():
             if self._is_pending(service):
                 nearest[name] = [name]

@@ -16,7 +16,8 @@ def lost_protections(before: Mapping[str, str], after: Mapping[str, str]) -> Ite
     for label, value in sorted(before.items()):
         if not label.startswith(PREFIX):
             continue
-        had, has = _items(value), _items(after.get(label, ""))
+        had = _items(value)
+        has = _items(after.get(label, ""))
         if label.endswith(f".{RULES}") and had - has:
             yield f"{label} no longer has {', '.join(sorted(had - has))}, which may open the site"
         if label.endswith(f".{ALLOW}") and (label not in after or has - had):

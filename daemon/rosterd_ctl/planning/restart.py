@@ -71,7 +71,8 @@ def _kept_placement(project: Project, hosts: Sequence[HostState], history: Histo
     The order of a service's hosts stays too, since other hosts connect to the first.
     """
     reached = {host.name: host for host in hosts}
-    names, placed = {}, {}
+    names = {}
+    placed = {}
     for name, service in project.services.items():
         # No release has started a service that was taken over from plain Compose.
         names[name] = history.hosts_of(name) or tuple(host.name for host in hosts if host.of(name))
@@ -102,7 +103,8 @@ class RestartPlanner(Planner):
         return service.name in self._request.named and super()._is_missing(service)
 
     def _action(self, service: Service) -> Action:
-        hosts, is_data = self._placed[service.name], service.kind is Kind.DATA
+        hosts = self._placed[service.name]
+        is_data = service.kind is Kind.DATA
         if not hosts or (is_data and not all(host.of(service.name) for host in hosts)):
             raise Refused(f"the container of {service.name} is gone: run {rosterctl('deploy', service.name)}")
         return Action.RESTART if is_data else super()._action(service)

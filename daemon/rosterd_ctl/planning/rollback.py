@@ -136,7 +136,8 @@ def changed_migrations(before: Project, after: Project) -> list[str]:
     """Return the migrations that differ between two projects, or that only one of them has."""
     changed = []
     for name in _migrations_in(before, after):
-        old, new = before.services.get(name), after.services.get(name)
+        old = before.services.get(name)
+        new = after.services.get(name)
         if old is None or new is None or old.version != new.version:
             changed.append(name)
     return changed

@@ -77,7 +77,8 @@ def _foreign_mounts(project: Project, service: Service, host: HostState) -> Iter
         if mount.storage is Storage.PATH:
             yield f"a snapshot cannot take back the host path {mount.source}", remedy
         elif mount.storage is Storage.VOLUME and mount.source:
-            volume, present = project.volumes[mount.source], host.volumes.get(mount.source, {})
+            volume = project.volumes[mount.source]
+            present = host.volumes.get(mount.source, {})
             drivers = {volume.get("driver", "local"), present.get("Driver", "local")}
             if volume.get("external"):
                 yield f"a snapshot cannot take back the external volume {mount.source}", remedy

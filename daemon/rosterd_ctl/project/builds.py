@@ -109,7 +109,8 @@ def images_in(dockerfile: str, arguments: Document) -> set[str]:
     text = re.sub(r"(?m)^[ \t]*#.*\n", "", dockerfile)
     text = re.sub(r"\\[ \t]*\n", "", text)
     variables: dict[str, str] = {}
-    images, stages = set[str](), set[str]()
+    images = set[str]()
+    stages = set[str]()
     for instruction, rest in re.findall(r"(?m)^[ \t]*(\w+)[ \t]+(.*)", text):
         words = [_expanded(word, variables) for word in rest.split()]
         flags = [word for word in words if word.startswith("--")]

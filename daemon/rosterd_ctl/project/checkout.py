@@ -159,7 +159,8 @@ class Checkout:
     def named(self, name: str) -> Checkout:
         """Return this checkout with a name in -p and in COMPOSE_PROJECT_NAME, which all versions read alike."""
         named = copy.copy(self)
-        named._selection, named._variables = replace(self._selection, name=name), {NAME_VARIABLE: name}  # noqa: SLF001
+        named._selection = replace(self._selection, name=name)  # noqa: SLF001
+        named._variables = {NAME_VARIABLE: name}  # noqa: SLF001
         return named
 
     def inactive_services(self) -> set[str]:
@@ -293,7 +294,8 @@ class Checkout:
     @contextlib.contextmanager
     def _compose(self, *, has_override: bool) -> Iterator[tuple[list[str], dict[str, str]]]:
         """Yield the command and the variables that select the project. An override is read from the input."""
-        chosen, environ = self._selection, os.environ | {"PWD": str(self.folder)} | self._variables
+        chosen = self._selection
+        environ = os.environ | {"PWD": str(self.folder)} | self._variables
         command = ["docker", "compose"]
         command += (f"--file={file.absolute()}" for file in chosen.files)
         command += (f"--profile={profile}" for profile in chosen.profiles)

@@ -94,7 +94,8 @@ def guessed_data(project: Project) -> list[Service]:
 
 def database_signs(service: Service) -> str:
     """Return what makes a service almost surely a database: its port and a volume. It is empty for any other."""
-    ports, written = database_ports(service), _written_mounts(service)
+    ports = database_ports(service)
+    written = _written_mounts(service)
     if ports and written:
         return f"it writes {written[0].target} and has the port {min(ports)} of a database"
     return ""

@@ -22,7 +22,8 @@ def dotted_keys(document: Document) -> Iterator[str]:
 
 def lost_keys(document: Document, file: str, included: Document) -> Iterator[str]:
     """Yield a message for each key at the top of an included file that the project's own file does not replace."""
-    own, written = document.get(EXTENSION, {}), included.get(EXTENSION)
+    own = document.get(EXTENSION, {})
+    written = included.get(EXTENSION)
     keys = dict(written) if isinstance(written, dict) else {}
     keys |= {key.partition(".")[2]: value for key, value in included.items() if key.startswith(f"{EXTENSION}.")}
     for key, value in keys.items():

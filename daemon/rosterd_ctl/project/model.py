@@ -394,7 +394,8 @@ class External:
     networks: tuple[str, ...] = ()
 
     def __or__(self, other: External) -> External:
-        volumes, networks = {*self.volumes, *other.volumes}, {*self.networks, *other.networks}
+        volumes = {*self.volumes, *other.volumes}
+        networks = {*self.networks, *other.networks}
         return External(tuple(sorted(volumes)), tuple(sorted(networks)))
 
 

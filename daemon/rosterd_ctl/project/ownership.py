@@ -82,7 +82,8 @@ def _private_file_owner(
 
 def _seeded_file_owner(project: Project, mount: Mount, user_of: Callable[[str], User]) -> Ownership | None:
     """Return the owner of a file that a service may write. All services share one copy of it."""
-    readers, writers = set[User](), set[User]()
+    readers = set[User]()
+    writers = set[User]()
     for name, service in project.services.items():
         for use in (use for use in service.mounts if use.store == mount.store):
             readers.update(map(user_of, (name, *_borrowers(project, service))))
@@ -101,7 +102,8 @@ def _seeded_file_owner(project: Project, mount: Mount, user_of: Callable[[str], 
 def _declared_owner(mount: Mount, user: User, *, has_been_open: bool) -> Ownership:
     """Return the owner of a secret or a config with `uid`, `gid` or `mode`, so that the service can read it."""
     own_uid, own_gid = user
-    uid, gid = mount.access.get("uid", own_uid), mount.access.get("gid", own_gid)
+    uid = mount.access.get("uid", own_uid)
+    gid = mount.access.get("gid", own_gid)
     mode = mount.access.get("mode", mount.modes[CONTENT] & 0o755 | _READ_BY_ALL)
     if not own_uid:
         is_reader_known = "uid" in mount.access and not has_been_open

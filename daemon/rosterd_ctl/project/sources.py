@@ -43,7 +43,10 @@ class Sources:
         variable: Callable[[str], str],
         places: Mapping[LocalPath, str] | None = None,
     ) -> None:
-        self.config, self._written, self._variable, self._places = config, written, variable, places
+        self.config = config
+        self._written = written
+        self._variable = variable
+        self._places = places
         self.local_paths: list[LocalPath] = []
         volumes = self._volumes_of = {name: list(self._volumes(name)) for name in config["services"]}
         devices = dict(self._devices())
@@ -65,7 +68,8 @@ class Sources:
         """Yield each mount with its path on this machine. All relative ones count as shipped so far."""
         resolved, written = (each["services"][service].get("volumes", ()) for each in (self.config, self._written))
         for volume, original in zip(resolved, written, strict=True):
-            source, target = volume.get("source", ""), posixpath.normpath(volume["target"])
+            source = volume.get("source", "")
+            target = posixpath.normpath(volume["target"])
             given = dict(volume.get(volume["type"], {}))
             is_required = not given.pop("create_host_path", True)
             options = {key: value for key, value in given.items() if value}
@@ -113,7 +117,8 @@ class Sources:
 
         Outside a Swarm, a secret or a config is a file that is mounted for reading.
         """
-        name, access = use["source"], _parse_access(use)
+        name = use["source"]
+        access = _parse_access(use)
         defined = self.config[section][name]
         mount = Mount(Storage.SHIPPED, name, target, is_writable=False, is_secret=section == "secrets", access=access)
         if "file" in defined:
@@ -163,10 +168,12 @@ class Sources:
     def _entries(self, path: Path, name: str) -> Iterator[Entry]:
         entry = tarfile.TarInfo(name)
         if path.is_symlink() and name != CONTENT:
-            entry.type, entry.linkname = tarfile.SYMTYPE, str(path.readlink())
+            entry.type = tarfile.SYMTYPE
+            entry.linkname = str(path.readlink())
             yield entry, b""
         elif path.is_dir():
-            entry.type, entry.mode = tarfile.DIRTYPE, 0o755
+            entry.type = tarfile.DIRTYPE
+            entry.mode = 0o755
             yield entry, b""
             if path not in self._data:
                 for child in sorted(each for each in path.iterdir() if each.name != ".git"):
@@ -174,7 +181,8 @@ class Sources:
         elif not path.is_socket() and not path.is_fifo():
             status = path.stat()
             entry.mode = status.st_mode & 0o777
-            entry.uid, entry.gid = status.st_uid, status.st_gid
+            entry.uid = status.st_uid
+            entry.gid = status.st_gid
             yield entry, path.read_bytes()
 
     def _packed(self, mount: Mount, entries: list[Entry]) -> Mount:
@@ -183,7 +191,8 @@ class Sources:
         Any user of the container may read them. On the host, they lie in a folder that only root can enter.
         """
         modes = {entry.name: entry.mode for entry, _ in entries if entry.isfile()}
-        hashed, archive = hashlib.sha256(f"{mount.storage} {mount.source}".encode()), io.BytesIO()
+        hashed = hashlib.sha256(f"{mount.storage} {mount.source}".encode())
+        archive = io.BytesIO()
         with tarfile.open(fileobj=archive, mode="w") as tar:
             for entry, content in entries:
                 entry.mode = 0o755 if entry.mode & 0o100 else 0o644

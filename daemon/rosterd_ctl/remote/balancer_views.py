@@ -109,7 +109,8 @@ def _ignored_labels(balancer: str, view: View, member: schema.Member) -> Iterato
 
 
 def _server(balancer: str, view: View, member: schema.Member) -> Server:
-    tags, rows = member["tags"], list(view.rows_of(member))
+    tags = member["tags"]
+    rows = list(view.rows_of(member))
     state_tags = ["state", f"state.{member['role']}", *(f"state.{service['name']}" for service, _ in rows)]
     has_state = any(tags.get(tag, "ready") != "ready" for tag in state_tags)
     is_drained = (has_state and member["status"] != "left") or any(row["manual_state"] for _, row in rows)
@@ -134,7 +135,8 @@ def _problems(
     status: schema.Status, member: schema.Member, rows: Sequence[tuple[schema.Service, schema.Server]]
 ) -> Iterator[str]:
     """Yield why a container is not served in all of its sites, the cause before its effects."""
-    name, tags = member["name"], member["tags"]
+    name = member["name"]
+    tags = member["tags"]
     if RETIRED in tags:
         yield "it is retired, since it was replaced, undone or taken down"
     if not rows and member["status"] != "alive":

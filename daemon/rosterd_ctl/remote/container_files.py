@@ -68,7 +68,9 @@ def find_file(engine: Engine, container: str, path: str, is_wanted: Callable[[st
 @contextlib.contextmanager
 def archive_entries(engine: Engine, container: str, path: str) -> Iterator[Iterator[tarfile.TarInfo]]:
     """Yield the entries of a path's archive, or none if it is missing. Only as much is fetched as the block reads."""
-    url, params, headers = container_url(engine, container, "archive"), {"path": path}, {"Accept-Encoding": "identity"}
+    url = container_url(engine, container, "archive")
+    params = {"path": path}
+    headers = {"Accept-Encoding": "identity"}
     with engine.api.get(url, params=params, headers=headers, stream=True, timeout=TIMEOUT_S) as response:
         if response.status_code == HTTPStatus.NOT_FOUND:
             yield iter(())

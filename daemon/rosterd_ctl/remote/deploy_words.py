@@ -99,7 +99,9 @@ def _engine_arguments(engines: Engines) -> Iterator[str]:
 
 
 def _parse_answer(output: str, report: Report) -> Answer:
-    state, commands, exit_code = report.state, [], None
+    state = report.state
+    commands = []
+    exit_code = None
     for line in output.splitlines():
         match line.split():
             case ["state", token]:

@@ -167,7 +167,8 @@ class Engine:
         # The SDK's call cannot be closed early, and until then the container cannot be removed.
         url = f"{self.api.base_url}/v{self.api.api_version}/containers/{container}/archive"
         archive = bytearray()
-        params, headers = {"path": path}, {"Accept-Encoding": "identity"}
+        params = {"path": path}
+        headers = {"Accept-Encoding": "identity"}
         with self.api.get(url, params=params, headers=headers, stream=True, timeout=self.api.timeout) as response:
             for chunk in response.iter_content(2**20) if response.ok else ():
                 archive += chunk
@@ -191,7 +192,8 @@ class Engine:
         self, container: str, command: Sequence[str], *, settings: Settings | None = None, sent: bytes | None = None
     ) -> tuple[int, bytes, bytes]:
         """Do as `execute` does, without decoding. The command has to read all that is `sent` before it prints much."""
-        output, errors = bytearray(), bytearray()
+        output = bytearray()
+        errors = bytearray()
         with log.engine_exec(self.url, container, command) as outcome:
             process = self.new_exec(container, command, settings or Settings(), has_input=sent is not None)
             with process.started() as stream:

@@ -60,7 +60,9 @@ class Exec:
         *,
         has_input: bool,
     ) -> None:
-        self._api, self._where, self._has_terminal = api, where, settings.has_terminal
+        self._api = api
+        self._where = where
+        self._has_terminal = settings.has_terminal
         self.id: str = api.exec_create(
             container,
             list(command),
@@ -150,7 +152,8 @@ class Stream:
         """Send input. Raises OSError if the connection has closed."""
         while data:
             count = self._when_ready(select.POLLOUT, self._socket.send, data)
-            data, self.last_used_at = data[count:], time.monotonic()
+            data = data[count:]
+            self.last_used_at = time.monotonic()
 
     def end_input(self) -> None:
         self._shut_down(socket.SHUT_WR)

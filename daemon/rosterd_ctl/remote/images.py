@@ -116,7 +116,8 @@ def ids_in(user: str, passwd: str, groups: str) -> tuple[int, int]:
     uid, _, gid = user.partition(":")
     for name, number, own_group in re.findall(r"(?m)^([^:\n]*):[^:\n]*:(\d+):(\d+)", passwd):
         if uid in (name, number):
-            uid, gid = number, gid or own_group
+            uid = number
+            gid = gid or own_group
             break
     gids_by_name = dict(re.findall(r"(?m)^([^:\n]*):[^:\n]*:(\d+)", groups))
     gid = gids_by_name.get(gid, gid)

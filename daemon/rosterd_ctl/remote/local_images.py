@@ -50,7 +50,8 @@ def prepare(
     _build(local, checkout, config, builds, faults or BuildFaults())
 
     built = {name for service, name in names.items() if "build" in services[service]}
-    images, ids = {}, {}
+    images = {}
+    ids = {}
     for service, name in names.items():
         inspected = local.inspect_image(references[name])
         upstreams = _read_upstreams(local, inspected, services[service])

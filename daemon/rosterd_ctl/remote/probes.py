@@ -47,7 +47,8 @@ class Probes:
         return container
 
     def _has_passed(self, engine: Engine, container: Container, *, is_up: bool | None) -> bool:
-        api, run = engine.api, (container.id, container.started_at)
+        api = engine.api
+        run = (container.id, container.started_at)
         if self._lists_early and run not in self._listed:
             api.exec_create(container.id, [LIST_NOW])
             self._listed.add(run)

@@ -15,7 +15,8 @@ from rosterd_ctl.remote.engine import Engine, ignore_failure
 from rosterd_ctl.remote.hosts import Host
 
 READ_TABLES: Final = ("cat", "/proc/net/tcp", "/proc/net/tcp6", "/proc/net/unix")
-_TCP_LISTENS, _UNIX_LISTENS = "0A", "00010000"
+_TCP_LISTENS = "0A"
+_UNIX_LISTENS = "00010000"
 """In the fourth column: the state of a TCP socket, and the flags of a Unix socket."""
 _DOCKERS_RESOLVER: Final = "0B00007F:"
 

@@ -75,7 +75,9 @@ class Login:
         self._url = url
         self._destination = destination
         self._remote_socket = remote_socket
-        self._control, self._forwarded, self._relayed = folder / "master", folder / "forwarded", folder / "relayed"
+        self._control = folder / "master"
+        self._forwarded = folder / "forwarded"
+        self._relayed = folder / "relayed"
         self._has_warned = False
         self._relay_error = ""
         self._errors = stack.enter_context(tempfile.TemporaryFile())  # noqa: SIM115  the stack closes it

@@ -72,8 +72,11 @@ def give_unused(engine: Engine, window: str, base: str, path: str, owner: User, 
 
 
 def _put_folder(engine: Engine, window: str, base: str, path: str, owner: User, mode: int) -> None:
-    entry, archive = tarfile.TarInfo(posixpath.relpath(path, base)), io.BytesIO()
-    entry.type, entry.mode, entry.mtime = tarfile.DIRTYPE, mode, int(time.time())
+    entry = tarfile.TarInfo(posixpath.relpath(path, base))
+    archive = io.BytesIO()
+    entry.type = tarfile.DIRTYPE
+    entry.mode = mode
+    entry.mtime = int(time.time())
     entry.uid, entry.gid = owner
     with tarfile.open(fileobj=archive, mode="w") as tar:
         tar.addfile(entry)

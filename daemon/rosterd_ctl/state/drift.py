@@ -69,7 +69,8 @@ def _differences(
 
 def describe_partly_down() -> str:
     """Return the problem of a project whose `down` has not reached all hosts."""
-    down, deploy = rosterctl("down"), rosterctl("deploy")
+    down = rosterctl("down")
+    deploy = rosterctl("deploy")
     return f"the project is partly down: {down} removes the rest, and {deploy} then starts it again"
 
 
@@ -148,7 +149,8 @@ def _describe_displaced(service: str, hosts: Sequence[HostState], rivals: Mappin
 
 def _missing_containers(service: str, hosts: Sequence[HostState], history: History) -> Iterator[str]:
     serving = {host.name for host in hosts if history.in_service(host, service)}
-    expected, reached = set(history.hosts_of(service)), {host.name for host in hosts}
+    expected = set(history.hosts_of(service))
+    reached = {host.name for host in hosts}
     if unseen := sorted(expected - reached):
         yield f"{service} may not be running on {', '.join(unseen)}, which was not reached"
         if expected.isdisjoint(reached):

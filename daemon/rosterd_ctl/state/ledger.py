@@ -212,7 +212,8 @@ def _data_in(history: History) -> dict[str, dict[str, Data]]:
         if service.kind is Kind.MIGRATION:
             continue
         for host in history.hosts_of(service.name):
-            paths, sources = history.layout.paths.get(host, {}), {}
+            paths = history.layout.paths.get(host, {})
+            sources = {}
             for mount in (mount for mount in service.mounts if mount.holds_data and mount.source):
                 if mount.storage in (Storage.VOLUME, Storage.PATH):
                     sources[mount.target] = mount.source

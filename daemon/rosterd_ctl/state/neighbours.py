@@ -45,7 +45,8 @@ def _read(host: Host, state: HostState, project: str, networks: Collection[str],
         containers += [parse_container(each) for each in inspected if each]
     if with_absent:
         projects.update(path.parent.name for path in list_entries(host) if path.name == HISTORY)
-    histories, data_owners = {}, {}
+    histories = {}
+    data_owners = {}
     for other, (history, ledger) in _read_records(host, projects - {project}).items():
         histories[other] = history
         for data in merged([ledger], history).data.get(host.name, {}).values():

@@ -17,7 +17,9 @@ class Records:
     """A change to `ledger` is stored with the next write."""
 
     def __init__(self, history: History, known: Ledger, locks: Sequence[Lock]) -> None:
-        self.history, self.ledger, self.locks = history, known, locks
+        self.history = history
+        self.ledger = known
+        self.locks = locks
 
     @property
     def release(self) -> Release:

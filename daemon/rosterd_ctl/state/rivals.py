@@ -67,7 +67,8 @@ class Rivals:
         return [rival for rival in rivals if rival.container.is_running and self.is_data(container)]
 
     def is_data(self, container: Container) -> bool:
-        history, name = self._history, container.service
+        history = self._history
+        name = container.service
         if origin := history.project_with(name, container.release):
             return Kind.DATA in (origin.services[name].kind, history.services.get(name, origin.services[name]).kind)
         for release in history.releases:

@@ -126,7 +126,9 @@ def _read_engine(host: Host, project: str) -> HostState:
 
 
 def read_records(host: Host, window: str, project: str) -> tuple[History, Ledger]:
-    folder, history, ledger = project_folder(project), History(), Ledger()
+    folder = project_folder(project)
+    history = History()
+    ledger = Ledger()
     if (content := host.engine.read(window, f"{folder}/{HISTORY}")) is not None:
         history = parse_history(content, f"{folder}/{HISTORY} on {host.name}")
     if (content := host.engine.read(window, f"{folder}/{LEDGER}")) is not None:

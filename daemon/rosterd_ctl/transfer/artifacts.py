@@ -32,7 +32,9 @@ class Artifacts:
     """
 
     def __init__(self, project: str, hosts: Sequence[Host], local: Callable[[], Engine]) -> None:
-        self._project, self.hosts, self.local = project, hosts, local
+        self._project = project
+        self.hosts = hosts
+        self.local = local
         self.built: Mapping[str, str] = {}
         self.archives: dict[str, bytes] = {}
         self._users: dict[tuple[str, str], tuple[int, int]] = {}
@@ -119,7 +121,8 @@ class Artifacts:
 
     def _find_files(self, mount: Mount) -> bytes:
         """Return the archive of a mount, from the checkout or from a host. Raises Refused."""
-        digest, path = mount.digest, shipped_path(self._project, mount)
+        digest = mount.digest
+        path = shipped_path(self._project, mount)
         if digest in self.archives:
             return self.archives[digest]
         for host in self.hosts:

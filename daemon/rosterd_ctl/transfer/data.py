@@ -75,9 +75,12 @@ def has_content(place: Place, hosts: Sequence[Host]) -> bool:
 
 class _Copier:
     def __init__(self, project: Project, copy: Copy, hosts: Sequence[Host]) -> None:
-        self._project, self._is_read_only = project, copy.is_read_only
-        self._source, self._destination = copy.source, copy.destination
-        self._old, self._new = host_named(hosts, copy.source.host), host_named(hosts, copy.destination.host)
+        self._project = project
+        self._is_read_only = copy.is_read_only
+        self._source = copy.source
+        self._destination = copy.destination
+        self._old = host_named(hosts, copy.source.host)
+        self._new = host_named(hosts, copy.destination.host)
 
     def keeps_destination(self) -> bool:
         """Return whether a service that only reads gets what the new host has, and say so."""
@@ -166,7 +169,8 @@ class _Copier:
         )
 
     def _receive_command(self, original: _Content) -> list[str]:
-        options, path = ["--interactive", f"--name={scripts.receiver_of(self._project.name)}"], self._destination.name
+        options = ["--interactive", f"--name={scripts.receiver_of(self._project.name)}"]
+        path = self._destination.name
         if original.is_folder:
             return scripts.command(
                 self._new, [*options, f"--volume={path}:{scripts.DATA}"], scripts.RECEIVE_FOLDER, original.digest

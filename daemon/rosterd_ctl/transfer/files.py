@@ -17,7 +17,8 @@ from rosterd_ctl.remote.running import ROOT
 
 def ship(host: Host, project: str, service: Service, mount: Mount, archive: bytes) -> None:
     """Send one archive to a host."""
-    owned, path = ownership_of(service, mount), owned_path(project, service, mount)
+    owned = ownership_of(service, mount)
+    path = owned_path(project, service, mount)
     if owned is None:
         host.ship(path, archive)
         return
@@ -35,7 +36,9 @@ def _with_ownership(archive: bytes, name: str, owned: Ownership) -> bytes:
         for entry in source:
             content = source.extractfile(entry) if entry.isfile() else None
             if entry.name in owned.modes:
-                entry.uid, entry.gid, entry.mode = owned.uid, owned.gid, owned.modes[entry.name]
+                entry.uid = owned.uid
+                entry.gid = owned.gid
+                entry.mode = owned.modes[entry.name]
             entry.name = name + entry.name.removeprefix(CONTENT)
             entry.pax_headers = {}  # they would override a long name or a large uid
             tar.addfile(entry, content)

@@ -63,7 +63,8 @@ def confirmed(host: Host, copy: LateCopy) -> LateCopy | None:
     """Return the copy as the stopped container needs it, or None if that has written nothing there."""
     if copy.example:
         return copy
-    container, target = copy.container, PurePosixPath(copy.target)
+    container = copy.container
+    target = PurePosixPath(copy.target)
     with ignore_failure("some engines read no file of a container that has their socket", HTTPError):
         entry = read_entry(host.engine, container.id, copy.target)
         if entry is None or entry.is_empty_folder:  # a diff would hold the requests for seconds
@@ -149,9 +150,11 @@ def _mount_of(copy: LateCopy) -> tuple[str, str]:
 def _command(host: Host, project: str, copy: LateCopy) -> list[str]:
     source, folder = _mount_of(copy)
     if copy.is_file:
-        destination, receive = f"{folder}/{posixpath.basename(copy.destination.name)}", scripts.RECEIVE_FILE
+        destination = f"{folder}/{posixpath.basename(copy.destination.name)}"
+        receive = scripts.RECEIVE_FILE
     else:
-        destination, receive = folder, scripts.RECEIVE_FOLDER
+        destination = folder
+        receive = scripts.RECEIVE_FOLDER
     top = posixpath.dirname(copy.target)
     exclusions = [f"--exclude={posixpath.relpath(inner, top)}" for inner in copy.inner_mounts]
     options = [

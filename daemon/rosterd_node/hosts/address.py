@@ -74,11 +74,14 @@ def detect_address(peers: Sequence[str]) -> str:
 
 async def await_address(host: HostConfig) -> str:
     """Return the address to use, once there is one."""
-    began_at, peers, last = time.monotonic(), peer_addresses(host), last_used(host.address)
+    began_at = time.monotonic()
+    peers = peer_addresses(host)
+    last = last_used(host.address)
     reported = announced = ""
     async with contextlib.AsyncExitStack() as announcement:
         while True:
-            waited_s, detected = time.monotonic() - began_at, detect_address(peers)
+            waited_s = time.monotonic() - began_at
+            detected = detect_address(peers)
             present = [address for address in (host.address, last) if is_own(address)]
             chosen = choose_address(host.address, last, detected, present, has_peers=bool(peers), waited_s=waited_s)
             if chosen:

@@ -55,7 +55,8 @@ _RTMGRP_LINK = 1
 class Agent:
     def __init__(self, configured: HostConfig, address: str) -> None:
         self._own_address = configured.address
-        host, suspended = configured, None
+        host = configured
+        suspended = None
         if address != configured.address:
             host = replace(configured, address=address, admission=0)
             suspended = twins.Admission(configured.admission, configured.address)
@@ -69,7 +70,8 @@ class Agent:
         self._inventory = Inventory.from_json(self._stored["inventory"])
         self._peers = peers.Peers(stored_peers(configured, address), time.monotonic())
         self._retired: Sequence[str] = (config.read_stored(config.RETIRED) or {}).get("containers", ())
-        self._gossip, self._server = Gossip(host), ListServer()
+        self._gossip = Gossip(host)
+        self._server = ListServer()
         self._keys = config.read_keys()
         self._members: Sequence[Member] = ()
         self._joins: dict[str, asyncio.Task[None]] = {}
@@ -78,13 +80,16 @@ class Agent:
         self._stopped: list[str] | None = None
         self._container_problems: list[listing.Problem] = []
         self._publish_applied: Callable[..., None] | None = None
-        self._has_report, self._reported_at = False, time.monotonic()
-        self._tables, self._docker_rules = firewall.Tables(), firewall.DockerRules()
+        self._has_report = False
+        self._reported_at = time.monotonic()
+        self._tables = firewall.Tables()
+        self._docker_rules = firewall.DockerRules()
         self._is_check_due = True
         self._has_exception = False
         self._problems: dict[str, str] = {}
         self._warnings: dict[str, str] = {}  # unlike problems, they do not fail `rosterd-host up`
-        self._wake, self._members_changed = asyncio.Event(), asyncio.Event()
+        self._wake = asyncio.Event()
+        self._members_changed = asyncio.Event()
         self._members_read = asyncio.Event()
 
     async def run(self) -> None:
@@ -160,7 +165,8 @@ class Agent:
         balancers = self._peers.addresses(peers.BALANCER) | ({address} if self._host.settings else set())
         forwards = self._inventory.forwards(frozenset(self._retired))
         if self._namesakes.successor:
-            publish, forwards = partial(self._server.publish, {}), []
+            publish = partial(self._server.publish, {})
+            forwards = []
         tables = firewall.tables(address, forwards, balancers, self._peers.addresses(peers.HOST))
         if not await self._store():
             return
@@ -327,8 +333,10 @@ class Agent:
         refused = []
         if "runs" in request:
             runs = [Run(**fields) for fields in request["runs"]]
-            self._has_report, self._reported_at = True, time.monotonic()
-            self._roles, self._stopped = request.get("roles"), request.get("stopped")
+            self._has_report = True
+            self._reported_at = time.monotonic()
+            self._roles = request.get("roles")
+            self._stopped = request.get("stopped")
             reported = (*request.get("problems", ()), *request.get("crashing", ()))
             self._container_problems = [listing.Problem(*each) for each in reported]
             known = set(self._inventory.runs)

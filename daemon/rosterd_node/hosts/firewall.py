@@ -112,7 +112,8 @@ class Tables:
 
     def set(self, text: str) -> None:
         _set_tables(text)
-        self.text, self._proven = text, None
+        self.text = text
+        self._proven = None
 
     def repair(self) -> bool:
         """Return True if another program had changed or removed the tables.

@@ -49,7 +49,8 @@ class Gossip:
         """
         self._write_files(awaited_address)
         command = ("serf", "agent", f"-config-file={RUN / 'serf.json'}")
-        pipe, to_output = asyncio.subprocess.PIPE, asyncio.subprocess.STDOUT
+        pipe = asyncio.subprocess.PIPE
+        to_output = asyncio.subprocess.STDOUT
         process = await asyncio.create_subprocess_exec(*command, stdout=pipe, stderr=to_output)
         relay = asyncio.create_task(_log_errors(process))
         try:

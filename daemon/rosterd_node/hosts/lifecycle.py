@@ -56,7 +56,8 @@ class Lifecycle:
     """`options` are those of the command line."""
 
     def __init__(self, runner: Runner, options: argparse.Namespace) -> None:
-        self._runner, self._options = runner, options
+        self._runner = runner
+        self._options = options
 
     def init(self) -> None:
         self._balancer_image()
@@ -126,7 +127,8 @@ class Lifecycle:
     # --- the start ----------------------------------------------------------------------------------------------
 
     def _start(self, *, has_joined: bool = False) -> None:
-        host, image = HostConfig.read(), self._runner.registrar_image
+        host = HostConfig.read()
+        image = self._runner.registrar_image
         wanted = {AGENT: containers.agent(image), REGISTRAR: containers.registrar(image)}
         ipv6 = setup.ipv6_state(host)
         if host.settings:

@@ -56,7 +56,8 @@ class ListServer:
             admissions=admissions,
         )
         if body != self._body:
-            self._body, self._etag = body, f'"{hashlib.sha256(body).hexdigest()[:32]}"'
+            self._body = body
+            self._etag = f'"{hashlib.sha256(body).hexdigest()[:32]}"'
             self._changed.set()
             self._changed = asyncio.Event()
 
@@ -114,7 +115,8 @@ class ListServer:
         return HTTPStatus.OK
 
     def _response(self, connection: h11.Connection, status: HTTPStatus) -> bytes:
-        headers, body = [("Connection", "close")], b""
+        headers = [("Connection", "close")]
+        body = b""
         if status is HTTPStatus.OK:
             headers += [("Content-Type", "application/json"), ("ETag", self._etag)]
             body = self._body

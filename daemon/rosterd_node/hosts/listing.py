@@ -42,7 +42,8 @@ COMPOSE = "registrar.compose"
 """PROJECT/SERVICE of a container that Compose has created."""
 SINCE = "registrar.since"
 """The Unix time at which the host's first container of this role was created."""
-IMAGE, RELEASE = "registrar.image", "registrar.release"
+IMAGE = "registrar.image"
+RELEASE = "registrar.release"
 RETIRED = "registrar.retired"
 """A balancer gives this tag to a container that any host has called retired."""
 
@@ -121,7 +122,8 @@ def encode(  # noqa: PLR0913  one for each field
 
 def _problem_row(problem: Problem) -> dict[str, object]:
     """Return a problem's JSON. 0.6.0 calls any `container` refused, so it gets crashes as a problem of the host."""
-    text, name = _one_line(problem.text), _one_line(problem.container)
+    text = _one_line(problem.text)
+    name = _one_line(problem.container)
     if problem.crashes:
         return {"text": text, "container": "", "crashing": name, "crashes": problem.crashes}
     return {"text": text, "container": name}

@@ -22,7 +22,10 @@ class Namesakes:
     """
 
     def __init__(self, name: str, own: Admission, known: twins.Admissions, suspended: Admission | None = None) -> None:
-        self._name, self.own, self.known, self._suspended = name, own, dict(known), suspended
+        self._name = name
+        self.own = own
+        self.known = dict(known)
+        self._suspended = suspended
         self._members: Sequence[Member] = ()
         self._read: set[str] = set()
 

@@ -23,7 +23,9 @@ if TYPE_CHECKING:
 KEPT_S = 3600.0
 RESTART_S = 60.0
 
-BALANCER, HOST, FORMER_BALANCER = "balancer", "host", "former balancer"
+BALANCER = "balancer"
+HOST = "host"
+FORMER_BALANCER = "former balancer"
 
 
 class Peers:
@@ -42,7 +44,8 @@ class Peers:
         self._left_at = {endpoint: self._left_at.get(endpoint, now) for endpoint in left}
         for endpoint, member in latest.items():
             if kind := self._kind_of(member, now):
-                self.kinds[endpoint], self._seen_at[endpoint] = kind, now
+                self.kinds[endpoint] = kind
+                self._seen_at[endpoint] = now
             else:
                 self.kinds.pop(endpoint, None)
         self.kinds = {endpoint: kind for endpoint, kind in self.kinds.items() if now < self._seen_at[endpoint] + KEPT_S}

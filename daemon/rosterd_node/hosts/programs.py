@@ -14,7 +14,8 @@ WITHIN_S = 15.0
 
 async def output_of(*command: str, environ: Mapping[str, str] | None = None) -> str:
     """Return a program's output; empty if it fails or takes too long."""
-    pipe, nowhere = asyncio.subprocess.PIPE, asyncio.subprocess.DEVNULL
+    pipe = asyncio.subprocess.PIPE
+    nowhere = asyncio.subprocess.DEVNULL
     process = await asyncio.create_subprocess_exec(*command, env=environ, stdout=pipe, stderr=nowhere)
     try:
         output, _ = await asyncio.wait_for(process.communicate(), WITHIN_S)

@@ -29,7 +29,8 @@ INPUT = "/input"
 
 class Runner:
     def __init__(self, api: docker.APIClient, registrar_image: str) -> None:
-        self.api, self.registrar_image = api, registrar_image
+        self.api = api
+        self.registrar_image = registrar_image
 
     def find(self, name: str) -> dict[str, Any] | None:
         try:
@@ -177,7 +178,8 @@ class Runner:
 
 
 def _archive_with_input(content: bytes) -> bytes:
-    archive, entry = io.BytesIO(), tarfile.TarInfo(INPUT.lstrip("/"))
+    archive = io.BytesIO()
+    entry = tarfile.TarInfo(INPUT.lstrip("/"))
     entry.size = len(content)
     with tarfile.open(fileobj=archive, mode="w") as tar:
         tar.addfile(entry, io.BytesIO(content))

@@ -187,7 +187,8 @@ def wait(
 
     Within `as_agent`, files get the agent's user.
     """
-    host, give_up_at = HostConfig.read(), time.monotonic() + READY_WITHIN_S
+    host = HostConfig.read()
+    give_up_at = time.monotonic() + READY_WITHIN_S
     while reason := _why_not_ready(host, has_joined=has_joined):
         if time.monotonic() > give_up_at:
             raise HostError(reason)

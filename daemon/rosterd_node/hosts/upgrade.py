@@ -46,7 +46,8 @@ def upgrade(engine: docker.DockerClient) -> None:
     own = engine.containers.get(UPGRADE)
     was_interrupted = own.attrs["HostConfig"]["RestartPolicy"]["Name"] == "unless-stopped"
     _set_restart(engine, own, "unless-stopped")
-    old, new = _find(engine, BALANCER), _find(engine, NEXT)
+    old = _find(engine, BALANCER)
+    new = _find(engine, NEXT)
     if old and new and new.status == "created" and not was_interrupted:
         try:
             _try(old, new)
@@ -76,7 +77,8 @@ def _try(old: Container, new: Container) -> None:
 
 
 def _settle(engine: docker.DockerClient) -> None:
-    old, new = _find(engine, BALANCER), _find(engine, NEXT)
+    old = _find(engine, BALANCER)
+    new = _find(engine, NEXT)
     if new is None:
         return
     if old is None:
@@ -120,7 +122,8 @@ def _run(container: Container, step: Callable[[], None]) -> None:
     try:
         exit_code, output = container.exec_run(["python3", "-c", inspect.getsource(handover), step.__name__])
     except APIError as error:
-        exit_code, output = 1, str(error.explanation).encode()
+        exit_code = 1
+        output = str(error.explanation).encode()
     if exit_code == 0:
         return
     container.reload()

@@ -119,7 +119,9 @@ def _journals_of(api: APIClient, users: Iterable[User]) -> Iterator[Journal]:
 def _empty(api: APIClient, journal: Journal) -> None:
     """Replace a journal with an empty file of the same owner, since the engine cannot delete one."""
     blank = tarfile.TarInfo(journal.entry.name)
-    blank.uid, blank.gid, blank.mode = journal.entry.uid, journal.entry.gid, journal.entry.mode
+    blank.uid = journal.entry.uid
+    blank.gid = journal.entry.gid
+    blank.mode = journal.entry.mode
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as tar:
         tar.addfile(blank)

@@ -89,7 +89,8 @@ def _parse(text: str) -> Token:
     body = word[len(PREFIX) :].rstrip("=")
     try:
         content = json.loads(base64.b64decode(body + "=" * (-len(body) % 4), altchars=b"-_", validate=True))
-        seeds, expires = tuple(map(str, content["seeds"])), int(float(content["expires"]))
+        seeds = tuple(map(str, content["seeds"]))
+        expires = int(float(content["expires"]))
         token = Token(seeds, str(content["key"]), expires, str(content.get("account_key", "")))
         if not all(map(_SEED.fullmatch, token.seeds)):
             raise ValueError("a seed is no host")  # noqa: TRY301  as any other damage
@@ -106,7 +107,8 @@ def decode(text: str, now: float) -> Token:
     """
     token = _parse(text)
     if now > token.expires:
-        hours, clock = (now - token.expires) / 3600, time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(now))
+        hours = (now - token.expires) / 3600
+        clock = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(now))
         raise TokenError(
             f"the token expired {hours:.1f} hours ago by this machine's clock, {clock}: if the clock is right, run "
             f"`rosterd-node token` on a balancer, or `{advice.on_host('token')}` on a Docker host"

@@ -210,7 +210,8 @@ def _start(node: Node, options: argparse.Namespace) -> None:
     """Write the files, start the agent, and wait until the cluster has the node. A failure restores what was there."""
     machine.require_no_other_agent()
     runs_debian_unit = machine.systemctl("is-enabled", "--quiet", DEBIAN_UNIT) == 0
-    before, starts = machine.present_files(), machine.systemctl("is-enabled", "--quiet", UNIT) == 0
+    before = machine.present_files()
+    starts = machine.systemctl("is-enabled", "--quiet", UNIT) == 0
     try:
         if before:
             machine.systemctl("stop", UNIT)

@@ -42,7 +42,8 @@ NOT_IDLE = "this node is drained, but not idle: keep the web server running"
 
 def drain(options: argparse.Namespace) -> None:
     """Stop new requests, and with --wait or --timeout wait until the node is idle."""
-    agent, key = machine.local_agent(), state_tag(options.service)
+    agent = machine.local_agent()
+    key = state_tag(options.service)
     is_unconfirmed = False
     if options.service:
         verdicts = agent.verdicts(options.service)
@@ -73,9 +74,12 @@ def _not_in_service(service: str) -> NotDoneError:
 
 def ready(options: argparse.Namespace) -> None:
     """Return to service once a new health check has passed, and wait until the node is back."""
-    agent, began, key = machine.local_agent(), time.monotonic(), state_tag(options.service)
+    agent = machine.local_agent()
+    began = time.monotonic()
+    key = state_tag(options.service)
     _end_maintenance_of_leave()
-    own, within_s = agent.own(), _wait_s(options, default=WAIT_S)
+    own = agent.own()
+    within_s = _wait_s(options, default=WAIT_S)
     if options.service and own.state("state") != "ready":
         raise NotDoneError("the whole node is out of the traffic: run `rosterd-node ready` first")
     if own.state(key) == "maint":

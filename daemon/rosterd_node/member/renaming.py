@@ -35,7 +35,8 @@ def take_name() -> None:
 @contextlib.contextmanager
 def undone_on_failure() -> Iterator[None]:
     """Restart the agent with its present settings if the block has changed them, and fails."""
-    settings, is_lost = machine.read_own(SETTINGS), NAME_LOST.exists()
+    settings = machine.read_own(SETTINGS)
+    is_lost = NAME_LOST.exists()
     try:
         yield
     except BaseException:

@@ -15,7 +15,8 @@ if TYPE_CHECKING:
 
     from rosterd_node.registrar.containers import Container
 
-IMAGE_LABEL, RELEASE_LABEL = "org.rosterd.image", "org.rosterd.release"
+IMAGE_LABEL = "org.rosterd.image"
+RELEASE_LABEL = "org.rosterd.release"
 
 _MAX_DESCRIPTION = 200
 

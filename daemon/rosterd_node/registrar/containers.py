@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-STARTING, HEALTHY = "starting", "healthy"
+STARTING = "starting"
+HEALTHY = "healthy"
 
 LIST_NOW = "rosterd-list-now"
 """An exec of this name, created but never started, has a host list a container before Docker calls it healthy.

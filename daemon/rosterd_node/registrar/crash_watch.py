@@ -22,7 +22,8 @@ if TYPE_CHECKING:
 
 class CrashWatch:
     def __init__(self, api: DockerReader, engine: Engine) -> None:
-        self._api, self._engine = api, engine
+        self._api = api
+        self._engine = engine
         self._records: dict[str, CrashRecord] = {}
         self._inspected_in: dict[str, object] = {}
         """The state and the last exit of each container when it was last inspected."""
@@ -36,7 +37,8 @@ class CrashWatch:
 
     def problems(self, containers: Collection[Container]) -> list[Problem]:
         """Return a warning for each container that keeps crashing. Raises OSError if the engine does not respond."""
-        watched, now = watched_among(containers), time.time()
+        watched = watched_among(containers)
+        now = time.time()
         for removed in self._records.keys() - {container.id for container in watched}:
             del self._records[removed]
             self._inspected_in.pop(removed, None)

@@ -85,12 +85,14 @@ class CrashRecord:
         if seen.exit_code == 0 and not is_site:
             new = 0
 
-        crashes, running_since = self.crashes, self.running_since
+        crashes = self.crashes
+        running_since = self.running_since
         if self._has_recovered(now):
             crashes = 0
         if new:
             was_steady = not seen.is_running and seen.finished_at >= seen.started_at + STEADY_S
-            crashes, running_since = (1 if was_steady else crashes + new), None
+            crashes = 1 if was_steady else crashes + new
+            running_since = None
         if running_since is None and seen.is_running:
             running_since = seen.started_at
         return CrashRecord(crashes, running_since, seen)

@@ -41,7 +41,8 @@ class Engine:
     """Runs a pass after each event. `own_id` is the registrar's container."""
 
     def __init__(self, api: DockerReader | docker.APIClient, own_id: str = "") -> None:
-        self._api, self._own_id = api, own_id
+        self._api = api
+        self._own_id = own_id
         self._wake: queue.SimpleQueue[None] = queue.SimpleQueue()  # unlike an Event, safe in a signal handler
         self._stopping_until: dict[str, float] = {}
         self.stopped: Collection[str] = ()

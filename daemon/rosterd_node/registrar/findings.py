@@ -66,7 +66,8 @@ def of_labels(container: Container, exposed: Sequence[int]) -> Iterator[Finding]
     """Yield what is doubtful in the labels of a container on the registrar's network."""
     if container.is_one_off:
         return
-    labels, name = labels_of(container), container.name
+    labels = labels_of(container)
+    name = container.name
     sites = further_sites({**labels, "role": role_of(container)})
     misprefixed = misprefixed_protections(container)
     for label in container.labels:

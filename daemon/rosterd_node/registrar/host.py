@@ -55,7 +55,8 @@ class HostRegistrar:
     """Runs in the host's network, where it sees the bridges."""
 
     def __init__(self, api: DockerReader) -> None:
-        self._api, self._engine = api, Engine(api)
+        self._api = api
+        self._engine = Engine(api)
         self._seen: dict[object, _Seen] = {}
         self._listed: Collection[str] = ()
         self._refused: Collection[str] = ()
@@ -94,7 +95,8 @@ class HostRegistrar:
         self._engine.report(found)
 
     def _with_state(self, run: Run, container: Container) -> Run:
-        is_stopping, is_unhealthy = self._engine.is_stopping(container.id), container.health == UNHEALTHY
+        is_stopping = self._engine.is_stopping(container.id)
+        is_unhealthy = container.health == UNHEALTHY
         tags = run.tags | {"node": container.name}  # it may have been renamed
         is_fit = container.is_fit or container.id in self._engine.listed_early
         return replace(run, tags=tags, is_fit=is_fit, is_unhealthy=is_unhealthy, is_stopping=is_stopping)
@@ -121,7 +123,8 @@ class HostRegistrar:
             elif run.name in status.listed and run.name not in self._listed:
                 log("container.listed", container=run.tags["node"], address=run.address, tags=run.tags)
         self._refused = set(status.refused)
-        self._listed, self._agent_seen_at = set(status.listed), time.monotonic()
+        self._listed = set(status.listed)
+        self._agent_seen_at = time.monotonic()
 
     # --- a container that is new --------------------------------------------------------------------------------
 
@@ -140,7 +143,8 @@ class HostRegistrar:
             run = None
         except _UnreachableError:
             reason = why_unreachable(container.network_mode)
-            run, found = None, [*found, Finding("container.unreachable", "error", container.name, reason)]
+            run = None
+            found = [*found, Finding("container.unreachable", "error", container.name, reason)]
         return _Seen(run, found, is_final=run is not None)
 
     def _run_of(self, container: Container, exposed: Sequence[int]) -> Run | None:

@@ -78,7 +78,8 @@ def parse(
     if (role := _read(tags, "", "role", _role)) is None:
         raise DeclarationError("tag role is missing: set it to the name of the service, such as role=shop")
     prefix = f"{site}." if site else ""
-    read, host_list = partial(_read, tags, prefix), partial(_list, partial(_host, in_ascii))
+    read = partial(_read, tags, prefix)
+    host_list = partial(_list, partial(_host, in_ascii))
     given = (tag for tag in SETTING_TAGS if prefix + tag in tags and tag != "redirect_from")
     declaration = Declaration(
         role=role,

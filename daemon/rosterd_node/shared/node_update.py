@@ -55,7 +55,8 @@ class NodeUpdate:
 
     async def put_in(self, names: Sequence[str], since: float, watch: Watch | None = None) -> None:
         """Only health checks count that began after `since`, on the monotonic clock."""
-        serving, give_up_at = asyncio.Event(), time.monotonic() + self.within_s
+        serving = asyncio.Event()
+        give_up_at = time.monotonic() + self.within_s
 
         async def bring_back() -> None:
             await self.ready(names)
@@ -66,7 +67,8 @@ class NodeUpdate:
             await bring_back()
             return
         # The first balancer sends requests long before the nodes are back on all, so the watch begins first.
-        watching, returning = asyncio.create_task(watch.run(names, serving)), asyncio.create_task(bring_back())
+        watching = asyncio.create_task(watch.run(names, serving))
+        returning = asyncio.create_task(bring_back())
         try:
             await asyncio.wait((watching, returning), return_when=asyncio.FIRST_COMPLETED)
             if not watching.done():

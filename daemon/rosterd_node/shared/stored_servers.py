@@ -37,7 +37,9 @@ def with_servers_disabled(config: str, ports: range | None = None) -> str:
     line that the daemon does not manage returns only by a reload, which the changed config hash causes.
     """
     own = _declared_in(config)
-    lines, keyword, section = config.split("\n"), "", ""
+    lines = config.split("\n")
+    keyword = ""
+    section = ""
     for number, line in enumerate(lines):
         content = _COMMENT.sub(r"\1", line).rstrip()
         match _QUOTES.sub("", content).split():
@@ -46,7 +48,8 @@ def with_servers_disabled(config: str, ports: range | None = None) -> str:
                 if not is_own and _may_be_reused(address, ports) and not is_disabled(options):
                     lines[number] = " ".join((content, *DISABLED))
             case [first, *rest] if first in _SECTIONS:
-                keyword, section = first, rest[0] if rest else ""
+                keyword = first
+                section = rest[0] if rest else ""
     disabled = "\n".join(lines)
     return config if disabled == config else _CONFIG_HASH.sub(rf"\1{UNCONFIRMED}", disabled)
 

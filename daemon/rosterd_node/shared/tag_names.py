@@ -14,7 +14,10 @@ from rosterd_node.shared.tags import LISTS, REGISTRAR, switch
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-ALLOW, PASSWORD, LOGIN, RULES = "allow", "basic_auth_file", "forward_auth", "rules"
+ALLOW = "allow"
+PASSWORD = "basic_auth_file"  # noqa: S105  a tag's name
+LOGIN = "forward_auth"
+RULES = "rules"
 LOGIN_WORD = "auth"
 """Either a password or a login."""
 

@@ -34,7 +34,8 @@ PORT_SOURCE = "registrar.port"
 """`image` if the tag `port` is not from a label."""
 MISSPELT = "registrar.misspelt."
 """With a protection after it, the tag that names a label which asks for that protection under a wrong prefix."""
-HEALTH, UNHEALTHY = "registrar.health", "unhealthy"
+HEALTH = "registrar.health"
+UNHEALTHY = "unhealthy"
 """The tag and its value while the container's HEALTHCHECK fails. It counts as a drain that `ready` does not end."""
 
 KEY = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,69}")
@@ -52,7 +53,8 @@ NUMBER = re.compile(r"[0-9]{1,5}")
 _NUMBERS = {"port": range(1, 65536), PORT_COUNT: range(1, MAX_PORTS + 1), "weight": range(257)}
 _SWITCH = dict.fromkeys(("true", "yes", "on", "1"), True) | dict.fromkeys(("false", "no", "off", "0"), False)
 _QUOTED_LENGTH = 80
-_SHORT_MAP, _SHORT_TEXT = 16, 32
+_SHORT_MAP = 16
+_SHORT_TEXT = 32
 
 
 class TagError(ValueError):

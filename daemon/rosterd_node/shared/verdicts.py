@@ -235,7 +235,8 @@ class Waiter:
 
     async def until(self, attempt: Callable[[], Awaitable[None]], within_s: Callable[[], float]) -> None:
         """Repeat an attempt while it raises `WaitError` or a transient error, and show each new reason."""
-        began_at, shown = time.monotonic(), list[str]()
+        began_at = time.monotonic()
+        shown = list[str]()
         retried: tuple[type[Exception], ...] = WaitError, *self.transient
         while True:
             try:

@@ -267,7 +267,8 @@ class Clients:
         read: dict[Connection, int] = {}
         while True:
             await pause(interval_s)
-            before, read = read, {}
+            before = read
+            read = {}
             for client in tuple(self._present):
                 if not (unread := client.unread()):
                     continue

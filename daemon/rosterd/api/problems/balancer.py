@@ -30,7 +30,8 @@ _LEADING_FILE = re.compile(r"(?:\S+ \()?(?P<file>[\w./-]+\.(?:toml|j2|cfg))[:,) 
 
 
 def of_parts(status: schema.Facts) -> Iterator[Problem]:
-    agent, proxy = status["agent"], status["haproxy"]
+    agent = status["agent"]
+    proxy = status["haproxy"]
     if folders := status.get("full_disks"):
         yield _problem(kinds.DISK_FULL, f"this balancer has no room in {', '.join(folders)}: free some space")
     if not agent["reachable"]:
@@ -73,7 +74,8 @@ def _guard_text(status: schema.Facts) -> str:
     """Say what the guard does. With gossip blocked, the health score rises long before the first member fails."""
     if _removes_dead(status):
         return f"failed members are kept, and those that are down go after policy.max_hold_s: {status['guard']}"
-    text, agent = f"no failed member is removed: {status['guard']}", status["agent"]
+    text = f"no failed member is removed: {status['guard']}"
+    agent = status["agent"]
     port = agent.get("gossip_port")
     if not (port and agent["reachable"] and agent["health_score"]):
         return text

@@ -12,7 +12,8 @@ from rosterd.api.problems.kinds import Kind, Problem
 if TYPE_CHECKING:
     from rosterd.api import schema
 
-SOON_S, URGENT_S = 14 * 86400.0, 3 * 86400.0
+SOON_S = 14 * 86400.0
+URGENT_S = 3 * 86400.0
 """A certificate that expires within these times is a note, or a warning; the alert rules use the same times."""
 
 
@@ -34,7 +35,8 @@ def of_acme(status: schema.Facts) -> Iterator[Problem]:
 
 
 def of_files(status: schema.Facts) -> Iterator[Problem]:
-    certificates, acme = wording.certificates_in(status), status.get("acme")
+    certificates = wording.certificates_in(status)
+    acme = status.get("acme")
     has_valid = certificates.get("valid") != 0 or (acme and acme.get("served"))  # 0.1.0 does not count them
     urgent = kinds.CERTIFICATE if has_valid else kinds.NO_CERTIFICATE
     for row in certificates["files"]:
@@ -54,7 +56,8 @@ def of_template(status: schema.Facts) -> Iterator[Problem]:
 
 
 def _of_loaded(row: schema.OtherCertificate, left_s: float, urgent: Kind) -> Iterator[Problem]:
-    file, day = row["file"], (row["expires_at"] or "")[:10]
+    file = row["file"]
+    day = (row["expires_at"] or "")[:10]
     kind = urgent if left_s < URGENT_S else kinds.CERTIFICATE_NOTE
     expires = f"expires on {day}" if left_s > 0 else f"expired on {day}"
     if row["error"]:

@@ -22,7 +22,8 @@ def of_hosts(status: schema.Facts) -> Iterator[Problem]:
         else:
             yield Problem(kinds.HOST, row["host"], f"{row['host']}: {row['reason']}")
     for crashing in status.get("crashing", ()):
-        name, host = crashing["container"], crashing["host"]
+        name = crashing["container"]
+        host = crashing["host"]
         yield Problem(kinds.CRASHING, f"{name}@{host}", f"{host}: {crashing['reason']}", detail=name)
 
 

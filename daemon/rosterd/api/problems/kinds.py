@@ -94,7 +94,8 @@ class Problem:
 
     @property
     def command(self) -> advice.Command | None:
-        command, node = self.kind.command, self.node or self.subject
+        command = self.kind.command
+        node = self.node or self.subject
         if command is None or "NODE" not in command.words:
             return command
         _, verb, _ = command.words
@@ -107,7 +108,8 @@ class Problem:
 
 
 _OK, _WARNING, _CRITICAL = Severity
-_EXPLAIN, _EVENTS = advice.rosterd("explain", "NODE"), advice.EVENTS
+_EXPLAIN = advice.rosterd("explain", "NODE")
+_EVENTS = advice.EVENTS
 _KEYGEN = advice.Command(("serf", "keygen"), (), advice.Place.BALANCER)
 
 # fmt: off

@@ -16,7 +16,8 @@ if TYPE_CHECKING:
 
 def note_text(row: schema.ManualNote) -> str:
     """Say what becomes of the state of a member that has no server."""
-    fact, member = f"{row['state']} was set manually", machine_in(row["server"])
+    fact = f"{row['state']} was set manually"
+    member = machine_in(row["server"])
     if row.get("alive"):
         return f"{fact}, and applies again if the member gets that server back"
     if is_renamed_at_each_start(member, row["node"]):
@@ -45,10 +46,12 @@ def _absence(row: schema.ManualNote) -> str:
 
 def of_manual_notes(status: schema.Facts) -> Iterator[Problem]:
     for row in joint_notes(status.get("manual_notes", ())):
-        server, absence = row["server"], _absence(row)
+        server = row["server"]
+        absence = _absence(row)
         text = f"{row['service']}/{server} {absence}: {note_text(row)}; {how_to_end(server)}"
         yield Problem(kinds.MANUAL_STATE, row["service"], text, node=machine_in(server))
     for out in status.get("still_out", ()):
-        node, services = out["node"], ", ".join(out["services"])
+        node = out["node"]
+        services = ", ".join(out["services"])
         text = f"{node} returned at {out['returned_at']}, and still has its manual state in {services}"
         yield Problem(kinds.STILL_OUT, node, f"{text}; {how_to_end(node)}")

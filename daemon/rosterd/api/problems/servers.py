@@ -30,7 +30,8 @@ def of_servers(status: schema.Facts) -> Iterator[Problem]:
     share_down = f"{sum(map(wording.failed_in, services))} of {counted(total, 'server')}"
     least = "at least " if status.get("page", {}).get("next") else ""
     for service in services:
-        name, groups = service["name"], _by_problem(service)
+        name = service["name"]
+        groups = _by_problem(service)
         for (kind, reason), rows in groups.items():
             detail = share_down if kind is kinds.DOWN else ""
             machines = _by_machine(rows)
@@ -62,13 +63,15 @@ def _of_machine(kind: Kind, service: str, rows: Sequence[wording.ServerRow], rea
     member = wording.as_member(rows[0])
     node = machine_in(member["name"]) if member else service  # `rosterd explain` knows static servers by their service
     for_s = member.get("kept_for_s") if member and kind is kinds.KEPT else None
-    text, names = f"{service}/{_label(rows)}: {reason}", tuple(row["name"] for row in rows)
+    text = f"{service}/{_label(rows)}: {reason}"
+    names = tuple(row["name"] for row in rows)
     return Problem(kind, service, text, node=node, for_s=for_s, detail=detail, names=names)
 
 
 def _why_down(row: wording.ServerRow, maxconn: int | None) -> str:
     """Return the reason, without a port that the name has: the servers of a range then have the same reason."""
-    reason, port = wording.why_down(row), row["port"]
+    reason = wording.why_down(row)
+    port = row["port"]
     if reason.startswith("probably overloaded"):
         return f"{reason}; {wording.limit_connections(maxconn)}"
     return reason.replace(f" on port {port}:", ":") if row["name"].endswith(f":{port}") else reason

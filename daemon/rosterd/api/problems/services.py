@@ -37,7 +37,9 @@ def of_services(status: schema.Facts) -> Iterator[Problem]:
 
 
 def _fallback(service: schema.Service) -> Problem | None:
-    name, states, canary = service["name"], states_in(service), service.get("canary")
+    name = service["name"]
+    states = states_in(service)
+    canary = service.get("canary")
     if wording.has_only_static_up(service):
         text = f"{name}: no member is up; only static servers take requests"
         manual = _manual_states(service)
@@ -74,7 +76,8 @@ def _why_none_is_up(service: schema.Service) -> str:
     name = service["name"]
     if service.get("forgotten_in_s") is not None:
         return f"has no members: `{advice.rosterd('explain', name)}` says what became of them; {_how_to_forget(name)}"
-    states, manual = states_in(service), _manual_states(service)
+    states = states_in(service)
+    manual = _manual_states(service)
     if not states.total():
         return "has no servers"
     if states["drain"] + states["maint"] == states.total():

@@ -68,7 +68,8 @@ class Client:
 
     def __init__(self, settings: AcmeSettings, key: AccountKey) -> None:
         """Connect, and find or create the account."""
-        self._key, self._last = key, _Response()
+        self._key = key
+        self._last = _Response()
         self.boot_time: float | None = None
         """When this machine was started, by the `Date` of the CA's last response."""
         self._net = client.ClientNetwork(
@@ -115,7 +116,9 @@ class Client:
 
     def advice(self, certificate: Certificate) -> Advice:
         """Return the CA's renewal information; never raises, since renewals do not depend on it."""
-        now, renew_at, self._last = time.time(), None, _Response()
+        now = time.time()
+        renew_at = None
+        self._last = _Response()
         with suppress(requests.RequestException, *_MALFORMED):
             renew_at, _ = self._acme.renewal_time(certificate.pem)
         delay_s = min(max(self._last.retry_after_s or 6 * HOUR_S, 60.0), DAY_S)  # the bounds of RFC 9773, 4.3.2
@@ -227,7 +230,8 @@ class Client:
         except OSError as error:  # also all errors of requests
             raise Failure(f"the CA is unreachable: {_short(_cause(error))}", Scope.CA) from None
         except _MALFORMED as error:
-            status, problem = self._last.status, error if isinstance(error, messages.Error) else None
+            status = self._last.status
+            problem = error if isinstance(error, messages.Error) else None
             reason = _reason(problem) if problem else f"the CA's response (HTTP {status}) is not valid ACME"
             scope = Scope.CA if name is None else _scope(name, status, problem)
             raise Failure(reason, scope, self._last.retry_after_s) from None

@@ -54,9 +54,11 @@ def problems_of(settings: AcmeSettings) -> Iterator[str]:
 
 
 def _run(settings: AcmeSettings, arguments: Sequence[str], zone: str) -> None:
-    secrets, environ = _secrets(settings), _environment(settings, zone)
+    secrets = _secrets(settings)
+    environ = _environment(settings, zone)
     if settings.dns_hook is not None:
-        label, program = f"acme.dns_hook {settings.dns_hook}", [str(settings.dns_hook)]
+        label = f"acme.dns_hook {settings.dns_hook}"
+        program = [str(settings.dns_hook)]
     else:
         label = f"acme.dns_provider {settings.dns_provider}"
         program = [sys.executable, "-P", "-m", "rosterd.certificates.acme.lexicon_hook"]

@@ -37,7 +37,8 @@ class Failure(RosterdError):
 
     def __init__(self, reason: str, scope: Scope, retry_after_s: float = 0.0) -> None:
         super().__init__(reason)
-        self.scope, self.retry_after_s = scope, retry_after_s
+        self.scope = scope
+        self.retry_after_s = retry_after_s
 
 
 @dataclass(frozen=True, slots=True)

@@ -60,12 +60,15 @@ class AcmeManager:
     """`balancers` returns this balancer and the others."""
 
     def __init__(self, keeper: CertificateKeeper, balancers: Callable[[], Balancers]) -> None:
-        self._keeper, self._balancers, self._now = keeper, balancers, keeper.time_of_day
+        self._keeper = keeper
+        self._balancers = balancers
+        self._now = keeper.time_of_day
         self._woken = asyncio.Event()
         keeper.on_change = self._woken.set
         self._checks = Survey[str](CHECK_INTERVALS_S, self._woken.set)
         self._peers = Survey[Peers](PEER_INTERVALS_S, self._woken.set)
-        self._disk, self._network = FileReader(STORE_WITHIN_S), FileReader(STEP_WITHIN_S)
+        self._disk = FileReader(STORE_WITHIN_S)
+        self._network = FileReader(STEP_WITHIN_S)
         self._one_at_a_time = asyncio.Lock()
         self._settings = AcmeSettings()
         """The proven settings, by which all is ordered."""
@@ -100,7 +103,8 @@ class AcmeManager:
         """Give the keeper the stored certificates for settings that turn ACME on, and may yet be rejected."""
         if self._settings.enabled or settings.acme == self._prepared:
             return
-        self._prepared, self._state_dir = settings.acme, settings.proxy.state_dir
+        self._prepared = settings.acme
+        self._state_dir = settings.proxy.state_dir
         if settings.acme.enabled:
             forbid_core_dumps()
             with contextlib.suppress(AcmeError):  # `run` tries again, and reports it
@@ -114,7 +118,9 @@ class AcmeManager:
             return
         if self._settings.enabled and settings.acme != self._settings:
             self.retry()
-        self._settings, self._state_dir, self._wanted = settings.acme, settings.proxy.state_dir, (settings, services)
+        self._settings = settings.acme
+        self._state_dir = settings.proxy.state_dir
+        self._wanted = (settings, services)
         self._removed = removed
         self._take_names()
 
@@ -293,7 +299,8 @@ class AcmeManager:
         if failure.scope is not Scope.NAME:
             self._client = None
         if failure.scope is Scope.CA:
-            directory, next_at = schedule.settings.directory, utc_time(self._ledger.ca.until)
+            directory = schedule.settings.directory
+            next_at = utc_time(self._ledger.ca.until)
             log.warning("acme.ca_failed", directory=directory, error=str(failure), next_attempt=next_at)
         else:
             next_at = utc_time(self._updated(schedule).status_of(name).next_at or schedule.now)
@@ -344,7 +351,8 @@ class AcmeManager:
 
     async def _remove(self, record: Record, settings: AcmeSettings, store: Store) -> None:
         """Remove a record. A failure is retried for a week, unless the zone is no longer ours to change."""
-        ledger, error = self._ledger.without_record(record), ""
+        ledger = self._ledger.without_record(record)
+        error = ""
         if record.zone not in settings.dns_zones:
             error = f"{record.zone} is no longer in acme.dns_zones"
         else:
@@ -422,12 +430,14 @@ class AcmeManager:
             self._offer()
         ledger = self._ledger.of_account(_digest(settings, self._thumbprint))
         if ledger is not self._ledger:
-            self._ledger, self._client = ledger, None
+            self._ledger = ledger
+            self._client = None
 
     async def _tidy(self, store: Store) -> None:
         now = self._now()
         if self._must_retry:
-            self._must_retry, self._ledger = False, self._ledger.without_delays()
+            self._must_retry = False
+            self._ledger = self._ledger.without_delays()
         await self._save(store, self._ledger.pruned(self._names, now))
         # A name that returns finds its certificate. Declared names are not known yet at a start, hence the day.
         expired = [name for name, each in self._issued.items() if each.certificate.expires_at < now - DAY_S]

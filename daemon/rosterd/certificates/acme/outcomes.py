@@ -47,7 +47,8 @@ MAX_COLLISIONS: Final = 2 * MAX_BALANCERS
 
 def charged(schedule: Schedule, name: str) -> OrderLedger:
     """Count an order. This precedes the request, whose response may be lost."""
-    ledger, now = schedule.ledger, schedule.now
+    ledger = schedule.ledger
+    now = schedule.now
     ledger = replace(ledger, order_budget=ledger.order_budget.charged(now, schedule.order_rate))
     if schedule.is_trial(name):
         ledger = replace(ledger, trial_budget=ledger.trial_budget.charged(now, TRIALS))
@@ -86,11 +87,13 @@ def collided(schedule: Schedule, name: str) -> OrderLedger:
 
 def failed(schedule: Schedule, name: str, failure: Failure) -> OrderLedger:
     """Note a failure. The name's order stays open unless the CA has refused it."""
-    ledger, now = schedule.ledger, schedule.now
+    ledger = schedule.ledger
+    now = schedule.now
     if failure.scope is Scope.CA:
         return replace(ledger, ca=_after(ledger.ca, failure, now, _nth(CA_DELAYS_S, ledger.ca.failures)))
 
-    before, order = ledger.backoff_of(name), ledger.orders.get(name)
+    before = ledger.backoff_of(name)
+    order = ledger.orders.get(name)
     delay_s = min(_name_delay_s(before.failures, failure.scope, schedule.balancers), schedule.max_delay_s(name))
     evidence = schedule.evidence(name) if order is None else order.evidence
     backoffs = {**ledger.backoffs, name: replace(_after(before, failure, now, delay_s), evidence=evidence)}
@@ -125,7 +128,8 @@ def after_lookup(schedule: Schedule, order: Order, record: Record, servers: Mapp
     The CA is asked once two lookups in a row have found the record. Where no server responds, a firewall may block
     our queries, and the CA is asked after the longest wait.
     """
-    lacking, wait_s = [address for address, has_it in servers.items() if not has_it], schedule.settings.dns_wait_s
+    lacking = [address for address, has_it in servers.items() if not has_it]
+    wait_s = schedule.settings.dns_wait_s
     is_late = order.added_at is not None and schedule.now >= order.added_at + wait_s
     if lacking and is_late:
         what = f"the name server {lacking[0]} lacks the TXT record {record.name} after {wait_s:g} s"

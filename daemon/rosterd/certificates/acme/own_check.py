@@ -102,7 +102,8 @@ async def _follow(redirect: _Response, url: SplitResult, address: str, resolvers
                     return response
                 if response.status not in _REDIRECTS:
                     raise _DeadEnd(f"to a URL that responds with {response.status}")
-                redirect, url = response, target
+                redirect = response
+                url = target
     except TimeoutError:
         raise _DeadEnd("to a URL that does not respond in time") from None
     raise _DeadEnd("in a loop")

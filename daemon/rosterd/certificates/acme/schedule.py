@@ -41,7 +41,9 @@ CHECK_WITHIN_S: Final = 30.0
 CHECK_GRACE_S: Final = 60.0
 """A failed check is not reported as a failure before the first trials have had time to disprove it."""
 
-RENEW_AT, RENEW_BY, OVERDUE_AT = 2 / 3, 4 / 5, 5 / 6
+RENEW_AT = 2 / 3
+RENEW_BY = 4 / 5
+OVERDUE_AT = 5 / 6
 """Shares of a lifetime: the renewal without the CA's advice, the latest one with it, and the alarm."""
 
 MIN_AGE_S: Final = 6 * HOUR_S
@@ -320,7 +322,8 @@ class Schedule:
             reason = f"a new attempt is running; the last one failed: {failure}"
             return NameStatus(name, state, reason, served.expires_at)
         if is_needed:
-            check, budget = self.checks.get(name, ""), self._spent_budget(name)
+            check = self.checks.get(name, "")
+            budget = self._spent_budget(name)
             reason = failure or ("" if state is State.VALID else self._delay(name))
             if earlier := self._earlier_ca(name):
                 origin = f"the certificate in use is from the earlier CA at {earlier}"

@@ -44,7 +44,8 @@ log = structlog.get_logger(__name__)
 VERSION: Final = 1
 
 _LEDGER = TypeAdapter(OrderLedger)
-_TIMES, _TIME_BY_NAME = TypeAdapter(list[float]), TypeAdapter(dict[str, float])
+_TIMES = TypeAdapter(list[float])
+_TIME_BY_NAME = TypeAdapter(dict[str, float])
 
 
 class Store:
@@ -95,7 +96,8 @@ class Store:
 
         The ledger changes last, so that a crash repeats the rest. Records that are left to remove belong to no CA.
         """
-        before, folder = self.ledger(), self._folder_of(directory)
+        before = self.ledger()
+        folder = self._folder_of(directory)
         if before.directory == directory:
             return before
         if before.directory:

@@ -42,13 +42,15 @@ class Survey(Generic[T]):
 
     def __init__(self, intervals_s: tuple[tuple[float, float], ...], on_change: Callable[[], object]) -> None:
         self.results: Mapping[str, T] = {}
-        self._intervals_s, self._on_change = intervals_s, on_change
+        self._intervals_s = intervals_s
+        self._on_change = on_change
         self._since: dict[str, float] = {}
         self._due_at: dict[str, float] = {}
         self._woken = asyncio.Event()
 
     def follow(self, names: Iterable[str]) -> None:
-        now, before = time.monotonic(), self._since
+        now = time.monotonic()
+        before = self._since
         self._since = {name: before.get(name, now) for name in names}
         if self._since.keys() != before.keys():
             self._due_at = {name: self._due_at.get(name, now) for name in self._since}

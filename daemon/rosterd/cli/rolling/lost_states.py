@@ -52,7 +52,8 @@ class LostStates:
 @contextlib.asynccontextmanager
 async def watching_states(before: Node, cluster: Cluster) -> AsyncIterator[LostStates]:
     """Poll the member list within the context, if the node has a state to lose. Serf's events omit quick restarts."""
-    states, name = LostStates(before), before.name.encode()
+    states = LostStates(before)
+    name = before.name.encode()
 
     async def poll() -> None:
         while before.service_states or not before.shows(AdminState.READY, ()):

@@ -86,7 +86,8 @@ class Roll:
 
 def roll_over(settings_file: Path | None, roll: Roll, skipped: Sequence[str], *, is_dry_run: bool) -> None:
     """Run the command for each node while it is out of the traffic. Raises a NodeError if the roll stops."""
-    cluster, read = cluster_for(settings_file, skipped), partial(status_and_members, settings_file)
+    cluster = cluster_for(settings_file, skipped)
+    read = partial(status_and_members, settings_file)
     with node_errors():
         asyncio.run(dry_run(roll, cluster, read, _show_nodes) if is_dry_run else carry_out(roll, cluster, read))
 
@@ -189,7 +190,8 @@ async def _restart(
     roll: Roll, group: Sequence[str], cluster: Cluster, read_state: ReadState, kept: set[str], watch: Watch | None
 ) -> None:
     """Take these nodes out, run the command for each, and bring back those that no operator has drained (`kept`)."""
-    waiter, began_at = cluster.waiter, time.monotonic()
+    waiter = cluster.waiter
+    began_at = time.monotonic()
     await waiter.known(group)
     if problems := too_few_left(*await asyncio.to_thread(read_state), group):
         raise NodeUnmoved("\n".join(problems))
@@ -218,12 +220,17 @@ class _Batch:
         self.ours = [name for name, node in before.items() if node.shows(AdminState.READY, ())]
         """The nodes that the roll drains."""
         self.steps = NodeUpdate(cluster.waiter, self._drain, partial(_end_drain, roll, cluster), roll.wait_s)
-        self._roll, self._cluster, self._before, self._served, self._kept = roll, cluster, before, served, kept
+        self._roll = roll
+        self._cluster = cluster
+        self._before = before
+        self._served = served
+        self._kept = kept
         self._updated_at: list[float] = []
 
     async def update(self, name: str) -> str:
         """Run the command and wait for a health check; return why that failed."""
-        roll, cluster = self._roll, self._cluster
+        roll = self._roll
+        cluster = self._cluster
         try:
             async with watching_states(self._before[name], cluster) as states:
                 if failure := await _run(roll, name):
@@ -324,7 +331,9 @@ def _stop_signals() -> Iterator[asyncio.Event]:
 
     A signal that is ignored stays so: `nohup rosterd roll` outlives its terminal.
     """
-    loop, task, stop = asyncio.get_running_loop(), asyncio.current_task(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    task = asyncio.current_task()
+    stop = asyncio.Event()
 
     def take() -> None:
         if stop.is_set() and task is not None:

@@ -144,7 +144,8 @@ class Watch:
     async def run(self, names: Sequence[str], serving: asyncio.Event | None = None) -> Seen:
         """Count until the verdict is final. Before the nodes are `serving`, only "worse" is, and no time passes."""
         clock = asyncio.get_running_loop().time
-        self._known, began_at = await self.balancers(), math.inf
+        self._known = await self.balancers()
+        began_at = math.inf
         asking = asyncio.create_task(self._keep_asking(names))
         try:
             while True:
@@ -171,7 +172,8 @@ class Watch:
         return any(self._unanswered[name] < SILENT_AFTER_QUERIES for name in silent)
 
     async def _keep_asking(self, names: Sequence[str]) -> None:
-        payloads, asked = tuple(payloads_for(secrets.token_hex(6), names)), set[str]()
+        payloads = tuple(payloads_for(secrets.token_hex(6), names))
+        asked = set[str]()
         async with asyncio.TaskGroup() as tasks:
             while True:
                 for name in {each.name for each in self._known if each.is_alive} - asked:
@@ -230,6 +232,7 @@ def comparisons_in(counts: Iterable[Counted]) -> Mapping[str, Comparison]:
     """Add up what the balancers have counted, by service."""
     services: dict[str, Comparison] = {}
     for name, one in sorted(pair for each in counts for pair in each.services.items()):
-        new, old = Sample(one.new, one.new_errors, one.new_refusals), Sample(one.old, one.old_errors, one.old_refusals)
+        new = Sample(one.new, one.new_errors, one.new_refusals)
+        old = Sample(one.old, one.old_errors, one.old_refusals)
         services[name] = services.get(name, Comparison()) + Comparison(new, old, one.compared, one.evidence)
     return services

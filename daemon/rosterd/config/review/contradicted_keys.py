@@ -21,7 +21,8 @@ def contradicted_keys(
     given = {*service.model_fields_set, *(f"check.{key}" for key in service.check.model_fields_set)}
     if service.sticky == "source":  # that key has always replaced the algorithm
         given.discard("balance")
-    values, meant = _values(facts), _values(assumed)
+    values = _values(facts)
+    meant = _values(assumed)
     for key in sorted(given.intersection(values)):
         if values[key] != meant[key]:
             yield Finding(

@@ -44,7 +44,8 @@ def differences(proxy: Proxy, service: ServiceSettings, proxies: Sequence[Proxy]
 
 
 def _of_options(proxy: Proxy, old: Sequence[ConfigLine], member: ConfigLine) -> Iterator[tuple[str, str]]:
-    of_old, of_loop = [_options(proxy, line) for line in old], _options(proxy, member)
+    of_old = [_options(proxy, line) for line in old]
+    of_loop = _options(proxy, member)
     lacking = [text for keyword, text in of_old[0].items() if _is_lacking(keyword, of_old, of_loop)]
     if lacking:
         also = ", with their `verify` or `ca-file`" if "ssl" in lacking else ""

@@ -54,7 +54,8 @@ def _is_repeated(method: str, frontend: Proxy, backend: Proxy) -> bool:
 
 def _may_reach(method: str, frontend: Proxy, backend: Proxy) -> bool:
     for rule in frontend.all("use_backend"):
-        target, applies = "".join(rule.words[1:2]), _applies(rule, method, frontend)
+        target = "".join(rule.words[1:2])
+        applies = _applies(rule, method, frontend)
         is_computed = "%" in target or "$" in target
         if (is_computed or target == backend.name) and applies is not False:
             return True

@@ -23,7 +23,8 @@ _CHECK_OPTIONS = frozenset(
 
 def unequal_weights(proxy: Proxy, service: ServiceSettings) -> Iterator[Finding]:
     """Yield a finding if a member would get more requests than each server of the template, or fewer than each."""
-    weights, of_settings = {}, set(map(static_name, service.static_servers))
+    weights = {}
+    of_settings = set(map(static_name, service.static_servers))
     for line in active(proxy, fixed(proxy)):
         weight = proxy.value_of(line, "weight") or _HAPROXYS_WEIGHT
         follows_settings = name_of(line) in of_settings and weight == str(service.weight)

@@ -57,10 +57,12 @@ def failing_leaves(proxy: Proxy, service: ServiceSettings, facts: BackendFacts, 
     if facts.mode != "http" or not facts.persistence or not service.match:
         return
     if facts.ignores_down:
-        cause, line = facts.ignores_down, proxy.all(*facts.ignores_down.split())[-1]
+        cause = facts.ignores_down
+        line = proxy.all(*facts.ignores_down.split())[-1]
     elif facts.cuts_sessions and service.sticky != "cookie":  # with that key, `cutting_drains` has the finding
         lines = (*proxy.all("default-server"), *members(proxy))
-        cause, line = "on-marked-down shutdown-sessions", next(each for each in lines if "on-marked-down" in each.words)
+        cause = "on-marked-down shutdown-sessions"
+        line = next(each for each in lines if "on-marked-down" in each.words)
     else:
         return
     yield Finding(

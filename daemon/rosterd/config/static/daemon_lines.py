@@ -29,7 +29,8 @@ def needs_of_daemon(text: str, proxy: ProxySettings) -> Iterator[str]:
 def without_daemon_lines(text: str, proxy: ProxySettings) -> Edited:
     """Remove what a template has written for the daemon. A socket stays, since scripts may use it too."""
     has_daemons_state = reads_server_state(text, str(proxy.server_state_file))
-    removed, warnings = set(), []
+    removed = set()
+    warnings = []
     for line in config_lines(text):
         loads_state = line.words[0] == "load-server-state-from-file" and "global" in line.words
         if _is_for_daemon(line, proxy) or (loads_state and has_daemons_state):

@@ -45,7 +45,8 @@ def copy_advice(path: str) -> str:
 
 def with_plain_paths(text: str) -> Edited:
     """Replace each path in rosterd's folders, and say what has to be at the new one."""
-    lines, warnings = text.split("\n"), []
+    lines = text.split("\n")
+    warnings = []
     for line in config_lines(text):
         paths = [found[0] for word in line.words for found in _PATH.finditer(word)]
         if paths:

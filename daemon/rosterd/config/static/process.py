@@ -30,7 +30,8 @@ def process_warnings(text: str) -> Iterator[str]:
 
 def _outer_variables(lines: Sequence[ConfigLine]) -> set[str]:
     """Return the variables that the lines read, and that neither they nor HAProxy set."""
-    read, own = set[str](), set[str]()
+    read = set[str]()
+    own = set[str]()
     for line in lines:
         written = " ".join(line.written)
         read |= variables_in(" ".join(_EXPANDED.findall(written))) - own

@@ -38,9 +38,11 @@ def with_manual_states(
     text: str, running: Mapping[str, Mapping[str, RunningServer]], members: Container[ServerKey]
 ) -> Edited:
     """Write the states that were set on HAProxy's socket into the servers' lines."""
-    lines, warnings = text.split("\n"), []
+    lines = text.split("\n")
+    warnings = []
     for proxy, line, name in _servers_in(text):
-        seen, written = running.get(proxy.name, {}).get(name), _state_of(proxy, line)
+        seen = running.get(proxy.name, {}).get(name)
+        written = _state_of(proxy, line)
         if seen is None or seen.unresolved or seen.state is written:
             continue
         options = _OPTION_FOR[seen.state]

@@ -84,7 +84,8 @@ def loses_reuse(config: ParsedConfig, service: str, server: str, version: str) -
 
 @lru_cache(maxsize=100)  # hundreds of servers with the same options may join at once
 def _obstacles(proxy: ProxyOptions, written: Options, version_text: str) -> tuple[str, ...]:
-    version, found = version_of(version_text), []
+    version = version_of(version_text)
+    found = []
     if proxy.conditional:
         found.append(f"a '{proxy.conditional}' line of its backend stands under .if")
     if obstacle := _balance_obstacle(proxy):

@@ -36,7 +36,8 @@ _DIFFERS: Final = "$"
 
 def backend_facts(section: ParsedSection, assumed: BackendFacts, *, is_tracked: bool) -> BackendFacts:
     """Return the facts of a section; `assumed` has the values for what it does not tell."""
-    proxy, options = section.proxy, _option_values(section)
+    proxy = section.proxy
+    options = _option_values(section)
     is_mode_known = "mode" not in proxy.uncertain
     is_balance_known = "balance" not in proxy.uncertain
     may_cut_sessions = options is None or "on-marked-down" in options

@@ -349,7 +349,8 @@ def _address_changes(
 
 def _answer_for(server: _Server, resolved: Mapping[str, Answer]) -> Answer | None:
     """Return the addresses that HAProxy's own lookup would give a server which has a last one."""
-    answer, prefix = resolved.get(server.endpoint.host_name), server.endpoint.prefix
+    answer = resolved.get(server.endpoint.host_name)
+    prefix = server.endpoint.prefix
     if answer is None or "libc" not in server.line.options.init_addr or not _has_address_from_its_name(server):
         return None
     addresses = [each for each in answer.addresses if not prefix.endswith("4" if ":" in each else "6")]
@@ -386,7 +387,8 @@ def _with_address(row: StateRow | None, server: _Server, answer: Answer | None, 
 
 def _has_address_from_its_name(server: _Server) -> bool:
     """True if a lookup for the new line could have given the running address, and that line accepts a last one."""
-    shown, endpoint = server.shown, server.endpoint
+    shown = server.shown
+    endpoint = server.endpoint
     if shown.address is None or not _has_name_of(shown, endpoint) or "last" not in server.line.options.init_addr:
         return False
     asks_for_other_family = endpoint.prefix.endswith("6" if shown.address.version == 4 else "4")

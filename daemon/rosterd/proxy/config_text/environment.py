@@ -102,7 +102,8 @@ def after_reload(running_text: str, running: Environment, text: str) -> Environm
 
     The value of a variable whose line is gone is unknown: some versions of HAProxy keep it, and others do not.
     """
-    before, after = _directives(running_text), _directives(text)
+    before = _directives(running_text)
+    after = _directives(text)
     if before == after and conditions_in(running_text, running) <= conditions_in(text, running):
         return running
     unknown = [name for each in before if each not in after for name in each.changed_names(running)]

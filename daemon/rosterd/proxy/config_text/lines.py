@@ -94,7 +94,11 @@ class SectionText(NamedTuple):
 
 def section_texts(text: str) -> Iterator[tuple[int, SectionText]]:
     """Yield the text before the first section and then each section, with the number of its first line."""
-    head, begin, number, depth_above, depth = ConfigSection(), 0, 1, 0, 0
+    head = ConfigSection()
+    begin = 0
+    number = 1
+    depth_above = 0
+    depth = 0
     for found in _OUTLINE.finditer(f"\n{text}"):
         written, words = split_words(found[1])
         depth += _NESTING.get(words[0], 0)
@@ -102,7 +106,9 @@ def section_texts(text: str) -> Iterator[tuple[int, SectionText]]:
             section = SectionText(head, text[begin : found.start()], depth_above)
             yield number, section
             number += section.text.count("\n")
-            head, begin, depth_above = _section(written, words), found.start(), depth
+            head = _section(written, words)
+            begin = found.start()
+            depth_above = depth
     yield number, SectionText(head, text[begin:], depth_above)
 
 

@@ -237,7 +237,9 @@ def _contents_of(sections: Sequence[ParsedSection], hosts: Mapping[str, str]) ->
 
 def _parsed(section: Section, members: Container[str] | None) -> ParsedSection:
     """Parse a section; `members` is None unless a service has its name."""
-    head, proxy, structure = section.written.head, section.inherited, None
+    head = section.written.head
+    proxy = section.inherited
+    structure = None
     frame: list[FrameLine] = []
     options: dict[ServerKey, Options] = {}
     static: dict[ServerKey, int | None] = {}
@@ -245,7 +247,8 @@ def _parsed(section: Section, members: Container[str] | None) -> ParsedSection:
     wait_server: Options = ()
     digest = blake2b(digest_size=8)
     for line, proxy in section.lines():
-        words, plain = line.words, " ".join(line.written)
+        words = line.words
+        plain = " ".join(line.written)
         if is_wait_listener(words):  # it comes and goes with a wait server, which is compared
             continue
         digest.update(f"{plain}\n".encode("utf-8", "surrogateescape"))
@@ -394,10 +397,12 @@ def frame_changes(old: ParsedConfig, new: ParsedConfig) -> tuple[LineChange, ...
 @lru_cache(maxsize=1)  # each pass asks again while a reload waits
 def _changes(old: tuple[FrameLine, ...], new: tuple[FrameLine, ...]) -> tuple[LineChange, ...]:
     old_part, new_part = between_common_ends(old, new)
-    old, new = old[old_part], new[new_part]
+    old = old[old_part]
+    new = new[new_part]
     if old == new:
         return ()
-    before, after = Counter(old), Counter(new)
+    before = Counter(old)
+    after = Counter(new)
     gone = [LineChange(False, each.section, each.line) for each in _surplus(old, before, after)]
     come = [LineChange(True, each.section, each.line) for each in _surplus(new, after, before)]
     return (*gone, *come) if gone or come else tuple(_moved(old, new))
@@ -415,7 +420,8 @@ def _surplus(lines: Iterable[FrameLine], counts: Counter[FrameLine], other: Coun
 def _moved(old: Sequence[FrameLine], new: Sequence[FrameLine]) -> Iterator[LineChange]:
     """Yield the lines between the first and the last difference of two orders of the same lines."""
     differing = [number for number, pair in enumerate(zip(old, new, strict=True)) if pair[0] != pair[1]]
-    first, last = differing[0], differing[-1] + 1
+    first = differing[0]
+    last = differing[-1] + 1
     yield from (LineChange(False, each.section, each.line) for each in old[first:last])
     yield from (LineChange(True, each.section, each.line) for each in new[first:last])
 

@@ -207,7 +207,8 @@ def _endpoint(word: str) -> Endpoint | None:
     prefix, _, rest = word.rpartition("@")
     host, colon, digits = rest.rpartition(":")
     if not colon or rest.endswith("]"):
-        host, digits = rest, ""
+        host = rest
+        digits = ""
     try:
         port = int(digits or 0) % PORTS
     except ValueError:

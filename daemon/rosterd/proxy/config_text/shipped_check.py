@@ -78,7 +78,8 @@ class ShippedChecks:
         return self._has_global_tls
 
     def _http_lines(self, service: ServiceSettings) -> Iterator[str]:
-        check, path = service.check, self._hosts_file
+        check = service.check
+        path = self._hosts_file
         if check.type != "request":
             return
         yield "option httpchk"

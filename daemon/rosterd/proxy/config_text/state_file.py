@@ -53,7 +53,8 @@ def with_server_state(text: str, path: str) -> str:
         heading, newline, rest = section.text.partition("\n")
         added = ""
         if newline and section.head.keyword == "global":
-            added, for_global = for_global, ""
+            added = for_global
+            for_global = ""
         elif newline and section.head.has_servers and section.head.name:
             added = f"    {_LOAD} global\n"
         parts += heading, newline, added, rest

@@ -13,16 +13,21 @@ from typing import NamedTuple
 
 from rosterd.model import AdminState, ServerKey
 
-FORCED_MAINT, DISABLED_BY_LINE, FORCED_DRAIN = 1, 4, 8
+FORCED_MAINT = 1
+DISABLED_BY_LINE = 4
+FORCED_DRAIN = 8
 """Bits of `srv_admin_state`. HAProxy takes a row's maintenance only if the row agrees with the line on `disabled`."""
 
 ADMIN_BITS = {AdminState.READY: 0, AdminState.MAINT: FORCED_MAINT, AdminState.DRAIN: FORCED_DRAIN}
 
-CONFIGURED, ENABLED = 2, 4
+CONFIGURED = 2
+ENABLED = 4
 """Bits of `srv_check_state` and `srv_agent_state`."""
 
-_STATUS_INITIAL, _STATUS_BAD_RESPONSE = 1, 17
-_RESULT_UNKNOWN, _RESULT_FAILED = 0, 2
+_STATUS_INITIAL = 1
+_STATUS_BAD_RESPONSE = 17
+_RESULT_UNKNOWN = 0
+_RESULT_FAILED = 2
 _FULL_HEALTH = 100
 """HAProxy lowers it to the maximum that `rise` and `fall` allow."""
 

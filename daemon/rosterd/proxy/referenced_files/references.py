@@ -91,7 +91,8 @@ def references_in(text: str, config_file: Path, directory: Path, environ: Mappin
     found: dict[str, Reference] = {}
     variables = dict(environ)
     bases: dict[str, str] = {}
-    origin, drops_extension = directory, False
+    origin = directory
+    drops_extension = False
     for line in filter(_may_refer, text.split("\n")):
         _, words = split_words(line)
         match words:
@@ -112,7 +113,8 @@ def references_in(text: str, config_file: Path, directory: Path, environ: Mappin
             if name in found or not file or file.startswith(("@", "virt@")) or "\0" in file:
                 continue
             folder = origin / bases.get(_BASES.get(keyword, ""), "")
-            kind, ca_base = _KINDS.get(keyword, Kind.PLAIN), origin / bases.get("ca-base", "")
+            kind = _KINDS.get(keyword, Kind.PLAIN)
+            ca_base = origin / bases.get("ca-base", "")
             found[name] = Reference(name, folder / file, folder, kind, ca_base, drops_extension)
     return found
 

@@ -93,7 +93,8 @@ class FileTracker:
 
     def set_watching(self, *, is_on: bool) -> None:
         if is_on != self.is_watching:
-            self.is_watching, self.being_written = is_on, frozenset()
+            self.is_watching = is_on
+            self.being_written = frozenset()
             self.versions.clear()  # they are read again, now with copies
             self.rejections.clear()
             self.needs_check = bool(self.copies_in_use)
@@ -102,7 +103,8 @@ class FileTracker:
         """Follow the files of this text of the configuration file."""
         if text is self._text:
             return
-        self.references, self._text = await self._find(text), text
+        self.references = await self._find(text)
+        self._text = text
         if copies_in(text).keys() != self.rejections.keys():
             self.needs_check = True
         for name in self.rejections.keys() - self.references.keys():
@@ -119,7 +121,8 @@ class FileTracker:
             self._reads -= 1
 
     async def _read(self, reference: Reference, is_complete: Callable[[Version], bool]) -> bool:
-        name, known = reference.name, self.versions.get(reference.name)
+        name = reference.name
+        known = self.versions.get(reference.name)
         version = await self._read_version(reference, known)
         if version is None or version == known:
             return version is not None
@@ -219,7 +222,8 @@ class FileTracker:
         return version is not None and version.digest != self._record.loaded.get(name)
 
     def _is_rejected(self, name: str) -> bool:
-        rejection, version = self.rejections.get(name), self.versions[name]
+        rejection = self.rejections.get(name)
+        version = self.versions[name]
         return bool(version.obstacle) or (rejection is not None and rejection.stamp == version.stamp)
 
     def knows_worker(self, pid: int) -> bool:
@@ -232,7 +236,8 @@ class FileTracker:
         """
         record = self._record
         if pid != self._worker:
-            self._worker, self._examined = pid, set()
+            self._worker = pid
+            self._examined = set()
         is_recorded = record.pid == pid and started_at <= record.at
         loaded = dict(record.loaded) if is_recorded else {}
         copies = copies_in(self._text or "")
@@ -267,7 +272,9 @@ class FileTracker:
 
     async def note_reload(self, pid: int, text: str, versions: Mapping[str, Version]) -> None:
         """Note that the worker `pid` has loaded `text`, which may name copies. `versions` are from before that."""
-        references, copies, loaded = self._reloading, copies_in(text), dict[str, str]()
+        references = self._reloading
+        copies = copies_in(text)
+        loaded = dict[str, str]()
         torn = set()
         for name, reference in references.items():
             version = versions.get(name, Version())
@@ -277,7 +284,9 @@ class FileTracker:
                 loaded[name] = version.digest
             elif stamp is not None and is_same_file(stamp, version.stamp):
                 torn.add(name)
-        self._worker, self._examined, self.torn = pid, set(references), frozenset(torn)
+        self._worker = pid
+        self._examined = set(references)
+        self.torn = frozenset(torn)
         self._at_last_reload = versions
         await self._note_loaded(pid, loaded, references)
         await self.track(text)
@@ -320,7 +329,8 @@ class FileTracker:
             try:
                 result = await attempt(with_copies(text, copies))
             except ConfigRefused as refusal:
-                first, error = first or refusal, str(refusal)
+                first = first or refusal
+                error = str(refusal)
                 for name, copy in copies.items():
                     error = error.replace(copy, name)
                 suspects = [name for name in self._replaceable() if name in versions and name not in rejections]
@@ -349,7 +359,8 @@ class FileTracker:
         """Return the files that `haproxy -c` cannot judge: they have an obstacle, or have passed it in vain."""
         found: dict[str, Rejection] = {}
         for name in self.references.keys() & versions.keys():
-            version, earlier = versions[name], self.rejections.get(name)
+            version = versions[name]
+            earlier = self.rejections.get(name)
             if version.obstacle:
                 found[name] = Rejection(version.stamp, version.obstacle)
             elif earlier is not None and earlier.at_start and earlier.stamp == version.stamp:

@@ -89,7 +89,8 @@ def read_version(
 
     `keep` gets the digest and the contents, unless the reference is a directory, or names files elsewhere.
     """
-    before, files = state_of(reference).stamp, files_of(reference)
+    before = state_of(reference).stamp
+    files = files_of(reference)
     contents: dict[Path, bytes] = {}
     try:
         changed_at = max(map(_changed_at, (reference.path, *files)))
@@ -103,7 +104,8 @@ def read_version(
         return None if has_grown else Version(before, changed_at=_changed_at(reference.path))
     if state_of(reference).stamp != before:
         return None
-    digest, content = _digest_of(contents), contents.get(reference.path, b"")
+    digest = _digest_of(contents)
+    content = contents.get(reference.path, b"")
     if reference.kind is Kind.LIST and b"\n" not in content and b"\r" in content.rstrip():
         return Version(before, obstacle="its lines end with CR alone, so HAProxy reads only the first: save it with LF")
     if files == [reference.path] or (reference.kind is Kind.CERTIFICATE and reference.path in contents):

@@ -88,7 +88,8 @@ class FileWatch:
                 self._files = {}
                 self._noted.clear()
                 await self._noted.wait()
-            watcher, self._must_follow = Watcher(), True
+            watcher = Watcher()
+            self._must_follow = True
             with watcher.watching(self._note):
                 while self._wanted():
                     self._noted.clear()
@@ -132,7 +133,8 @@ class FileWatch:
             await self._tracker.prune()
 
     def _take_wanted(self) -> None:
-        known, self._files = self._files, {}
+        known = self._files
+        self._files = {}
         for name, reference in self._wanted().items():
             is_known = name in known and known[name].reference == reference
             self._files[name] = known[name] if is_known else _WatchedFile(reference)
@@ -157,7 +159,9 @@ class FileWatch:
             await self._follower.run(follow)
 
     async def _read_if_complete(self, file: _WatchedFile) -> None:
-        tracker, reference, settling = self._tracker, file.reference, file.settling
+        tracker = self._tracker
+        reference = file.reference
+        settling = file.settling
         try:
             state = await tracker.readers.run(reference.name, partial(state_of, reference))
         except FilesHang:
@@ -167,7 +171,8 @@ class FileWatch:
         if known is not None and state.size < known.size:
             file.was_truncated = True
         if state.stamp != file.polled_stamp:
-            file.polled_stamp, self._must_follow = state.stamp, True
+            file.polled_stamp = state.stamp
+            self._must_follow = True
         if not settling.known:
             settling.known = {reference.path: state}
         is_complete = settling.look({reference.path: state}, self._clock())

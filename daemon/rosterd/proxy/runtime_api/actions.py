@@ -222,7 +222,8 @@ def _addition(action: AddServer, label: str) -> Iterator[str]:
         yield _line("enable", "server", label)
         yield _line("enable", "health", label)
         return
-    has_check, has_agent = is_on("check", action.options), is_on("agent-check", action.options)
+    has_check = is_on("check", action.options)
+    has_agent = is_on("agent-check", action.options)
     # `enable health` gives a server the state that its line names with `init-state`, which may be up.
     is_stopping = has_check and not has_agent and not is_on("init-state", action.options)
     if has_check or has_agent:

@@ -66,7 +66,8 @@ class Recent(Generic[K, V]):
 
     def results(self, inputs: Iterable[K]) -> Iterator[V]:
         """Yield the result for each input. The cache changes only if the batch is consumed to its end."""
-        known, found = self._known, {}
+        known = self._known
+        found = {}
         for each in inputs:
             if each not in found:
                 found[each] = known[each] if each in known else self._function(each)

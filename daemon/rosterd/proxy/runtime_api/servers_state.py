@@ -71,7 +71,8 @@ class _StateRows:
         if texts == list(known):
             return last
         rows = [known.get(text) or self._row(text, last) for text in texts]
-        found, checking = defaultdict[str, dict[str, RunningServer]](dict), dict[str, list[str]]()
+        found = defaultdict[str, dict[str, RunningServer]](dict)
+        checking = dict[str, list[str]]()
         for service, server, is_checking in rows:
             found[service][server.name] = server
             if is_checking:
@@ -85,7 +86,8 @@ class _StateRows:
 
     def _row(self, text: str, last: ServersState) -> _Row:
         row = _state_row(self._columns, text)
-        service, server = row["be_name"], _server(row)
+        service = row["be_name"]
+        server = _server(row)
         before = last.backends.get(service, {}).get(server.name)
         is_checking = bool(_number(row[CHECK]) & _CHECK_UNDER_WAY)
         return service, before if before and before == server else server, is_checking
@@ -149,7 +151,8 @@ _CHECK_FAILED = 2
 _CHECK_PASSED = 3
 
 # Values of srv_op_state with traffic: starting (slowstart) and running, but not stopped (0) or stopping (3).
-_STARTING, _RUNNING = 1, 2
+_STARTING = 1
+_RUNNING = 2
 _UP_STATES = frozenset({_STARTING, _RUNNING})
 _RUNNING_TEXT = str(_RUNNING)
 _STOPPED = 0
@@ -301,7 +304,9 @@ def _condition(words: tuple[str, ...]) -> Mapping[str, Any]:
     """Return the fields of a `RunningServer` that follow from its weights, states and checks."""
     op_state, admin_bits, weight, initial_weight, status, result, check_state, agent_state = map(_number, words)
     if str(check_state) == _RUNS and result == _CHECK_UNKNOWN and str(status) not in NOT_CHECKED_YET:
-        check_state, result = check_state & ~_CHECK_UNDER_WAY, _CHECK_PASSED  # a repeated check is no change
+        # a repeated check is no change
+        check_state = check_state & ~_CHECK_UNDER_WAY
+        result = _CHECK_PASSED
     has_check = bool(check_state & (_CHECK_CONFIGURED | _CHECK_ENABLED))
     # A check with a result that still runs has not changed its server yet: 3.2 and newer show that moment for one that
     # fails, and all versions for the first one that passes.

@@ -19,7 +19,9 @@ from rosterd.proxy.runtime_api.responses import check_ending, garbled, number
 SHOW_SERVER_STAT = "show stat -1 4 -1"
 SHOW_BACKEND_STAT = "show stat -1 2 -1"
 
-_TEXT, _NUMBER, _SKIPPED = "([^,\n]*+)", "([0-9]{1,19})", "[^,\n]*+"
+_TEXT = "([^,\n]*+)"
+_NUMBER = "([0-9]{1,19})"
+_SKIPPED = "[^,\n]*+"
 """The cells of a row: a text that is read, a number, and a cell that is not read."""
 
 
@@ -307,6 +309,7 @@ class TrafficAnswer:
 
 def _figures(rows: Iterable[tuple[str, ...]]) -> Iterator[tuple[tuple[str, str | None], Figures]]:
     for service, server, check, sessions, queue, rate, unconnected, unanswered, health_age_s in rows:
-        errors, result = int(unconnected) + int(unanswered), check.removeprefix(_UNDER_WAY)
+        errors = int(unconnected) + int(unanswered)
+        result = check.removeprefix(_UNDER_WAY)
         figures = Figures(int(sessions), int(queue), int(rate), errors, result, int(health_age_s))
         yield (service, None if server == _WHOLE_SERVICE else server), figures

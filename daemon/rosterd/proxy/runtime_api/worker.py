@@ -81,7 +81,8 @@ def parse_observation(text: str) -> Running:
         raise garbled(OBSERVE, last_line(text))
     servers_text, blank, stat_text = rest.lstrip("\n").partition("\n\n")
     servers_text += blank
-    info, state = parse_info(info_text), parse_state(servers_text)
+    info = parse_info(info_text)
+    state = parse_state(servers_text)
     return Running(
         version=info.version,
         pid=info.pid,
@@ -210,7 +211,8 @@ class PartialQuery:
         """Return the state by the response; None if a full poll is needed. Raises `ProxyGarbled`."""
         check_ending(SHOW_SERVER, text)
         info_text, *answers = (answer for answer in text.split("\n\n") if answer.strip())
-        before, info = self.before, parse_info(info_text)
+        before = self.before
+        info = parse_info(info_text)
         if (info.pid, structure_of(info)) != (before.pid, before.structure):
             return None
         found: dict[ServerKey, RunningServer] = {}
@@ -267,13 +269,15 @@ def _server(row: Mapping[str, str], before: RunningServer | None, *, has_no_chec
     is_running = result != check
     is_clear = result in PASSED_NAMES or result == _NOT_CHECKED_YET or (result in FAILURES_BY_NAME and not is_running)
     if row["status"] == _NO_CHECK and has_no_check:
-        status, is_clear = "UP", True
+        status = "UP"
+        is_clear = True
     if row["tracked"] or row["agent_status"] or status not in _CLEAR_STATES or "(" in row["status"]:
         raise _Unclear
     if not is_clear or (status in _OUT_BY_CHECK and before is not None and before.state is not AdminState.READY):
         raise _Unclear  # a server that is down and in a drain is shown as one that is down
     host, _, port = row["addr"].rpartition(":")
-    is_up, is_checked = status not in _OUT_BY_CHECK, result != _NOT_CHECKED_YET
+    is_up = status not in _OUT_BY_CHECK
+    is_checked = result != _NOT_CHECKED_YET
     server = RunningServer(
         name=row["svname"],
         id=number(SHOW_SERVER, row["sid"]),

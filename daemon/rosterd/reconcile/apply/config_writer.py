@@ -256,7 +256,8 @@ class ConfigWriter:
 
     async def wait_for_file(self) -> None:
         if self._background is not None:
-            task, self._background = self._background, None
+            task = self._background
+            self._background = None
             await task
 
     async def close(self) -> None:

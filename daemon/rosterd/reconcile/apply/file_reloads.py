@@ -286,10 +286,13 @@ class FileReloads:
 
     def changed_files(self) -> tuple[ChangedFile, ...]:
         """Return the watched files whose content HAProxy lacks."""
-        tracker, unfinished = self._tracker, self._watch.unfinished
+        tracker = self._tracker
+        unfinished = self._watch.unfinished
         if not tracker.is_watching:
             return ()
-        changed, errors, due_at = tracker.changed, tracker.errors, self._reload_at
+        changed = tracker.changed
+        errors = tracker.errors
+        due_at = self._reload_at
         found = []
         for name in tracker.references:
             if name in errors:

@@ -51,7 +51,9 @@ class FirstChecks:
     """Owns the running checks and their results. `wake` is called when there are new results."""
 
     def __init__(self, check: OwnCheck, wake: Callable[[], object], clock: Callable[[], float]) -> None:
-        self._check, self._wake, self._clock = check, wake, clock
+        self._check = check
+        self._wake = wake
+        self._clock = clock
         self._checks: dict[ServerKey, _Check] = {}
         self._slots = asyncio.Semaphore(MAX_AT_ONCE)
         self._unfinished = 0

@@ -30,7 +30,9 @@ class SuccessorChecks:
     """
 
     def __init__(self, check: OwnCheck, may_reach: Callable[[Server], bool], wake: Callable[[], object]) -> None:
-        self._check, self._may_reach, self._wake = check, may_reach, wake
+        self._check = check
+        self._may_reach = may_reach
+        self._wake = wake
         self._successors: Mapping[Handover, Successor] = {}
         self._tasks: dict[Handover, asyncio.Task[None]] = {}
 

@@ -48,7 +48,8 @@ def _names_in(fields: Any) -> frozenset[str]:  # noqa: ANN401  any JSON value
 
 class UnauthorizedChecks:
     def __init__(self, socket: HAProxySocket, state_dir: Path, writers: StateWriters) -> None:
-        self._socket, self._file = socket, stored_in(state_dir)
+        self._socket = socket
+        self._file = stored_in(state_dir)
         self._revision: ConfigRevision | None = None
         self._unread: dict[str, None] = {}
         """The services with the default check that have not had a server up yet."""

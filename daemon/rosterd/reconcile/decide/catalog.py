@@ -140,7 +140,10 @@ class Catalog:
         steps: LongSteps,
         clock: Callable[[], float],
     ) -> None:
-        self._rollout, self._file, self._steering, self._steps = rollout, file, steering, steps
+        self._rollout = rollout
+        self._file = file
+        self._steering = steering
+        self._steps = steps
         self._declarers = Declarers()
         self._settled: list[_Settled] = []
         """That of the last good revision, if there is one, and then that of the candidate."""
@@ -298,7 +301,8 @@ def _keys(claim: StoredClaim) -> dict[str, object]:
 
 def _log_changes(old: Claims, new: Claims) -> None:
     for role in sorted(old.keys() | new.keys()):
-        before, after = old.get(role), new.get(role)
+        before = old.get(role)
+        after = new.get(role)
         if after is None:
             log.info("service.forgotten", service=role, routes=list(map(str, old[role].routes)))
         elif before is None or (before.routes, _keys(before)) != (after.routes, _keys(after)):

@@ -39,7 +39,8 @@ class _WeightedCache:
     def get(self, configured: Desired, backends: tuple[Backend, ...], forced: frozenset[ServerKey]) -> Desired:
         is_current = configured is self._configured and self._weighted.has_shares(backends, forced)
         if not is_current:
-            self._configured, self._weighted = configured, configured.with_shares(backends, forced)
+            self._configured = configured
+            self._weighted = configured.with_shares(backends, forced)
         return self._weighted
 
 
@@ -78,7 +79,9 @@ class Weighting:
             agent=agent, membership=membership, services=services, round_trips=round_trips, clock=clock, changed=wake
         )
         self.watchers = partial(feed.poll_for, self.outliers), self.lone_servers.run, self.zone_watch.run
-        self._agent, self._membership, self._haproxy = agent, membership, haproxy
+        self._agent = agent
+        self._membership = membership
+        self._haproxy = haproxy
         self._logged: Mapping[str, Weights] = {}
         self._cache = _WeightedCache()
 

@@ -99,7 +99,8 @@ def log_decision(old: Decision | None, new: Decision, kept_for_s: Callable[[Held
     _log_guard(old, new)
     _log_holds(old.held, new.held, kept_for_s)
     if old.exclusions is not new.exclusions:
-        before, after = old.excluded, new.excluded
+        before = old.excluded
+        after = new.excluded
         _log_barred(before[Category.BARRED], after[Category.BARRED])
         _log_full(old.left_out, new.left_out)
         _log_damped(before[Category.DAMPED], after[Category.DAMPED])
@@ -127,7 +128,8 @@ def log_stray_states(old: Decision | None, new: Decision, table: Table) -> None:
 def _log_holds(before: Iterable[Held], after: Iterable[Held], kept_for_s: Callable[[Held], float | None]) -> None:
     if before is after:
         return  # there may be thousands
-    were, are = _by_server(before), _by_server(after)
+    were = _by_server(before)
+    are = _by_server(after)
     new = [are[key] for key in sorted(are) if key not in were or were[key].why != are[key].why]
     many, single = split_groups(new, _service_and_reason)
     for (service, why), holds in many.items():

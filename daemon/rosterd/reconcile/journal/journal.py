@@ -289,7 +289,8 @@ class Journal:
 
     def detach_trace(self) -> Trace:
         """Set the current trace aside for a reload; wake-ups during it belong to the next one."""
-        trace, self._trace = self._trace, next(self._traces)
+        trace = self._trace
+        self._trace = next(self._traces)
         return trace
 
     def resume_trace(self, trace: Trace) -> None:

@@ -17,7 +17,8 @@ log = structlog.get_logger(__name__)
 
 def log_weights(logged: Mapping[str, Weights], current: Mapping[str, Weights]) -> None:
     for service in sorted(current.keys() | logged.keys()):
-        before, after = logged.get(service), current.get(service)
+        before = logged.get(service)
+        after = current.get(service)
         _log_zone(service, before.zone if before else None, after.zone if after else None)
         _log_panic_mode(service, _panic_mode_of(before), _panic_mode_of(after))
         _log_ejections(service, before.ejected if before else {}, after.ejected if after else {})

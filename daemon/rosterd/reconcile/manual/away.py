@@ -148,7 +148,8 @@ class AwayServers:
 
 def _removed_lines(before: ServersByBackend, lines: ServersByBackend) -> Iterator[tuple[ServerKey, Server]]:
     for service in changed_keys(before, lines):
-        old, new = before.get(service, {}), lines.get(service, {})
+        old = before.get(service, {})
+        new = lines.get(service, {})
         yield from (((service, name), old[name]) for name in changed_keys(old, new) if name not in new)
 
 

@@ -48,7 +48,8 @@ class AgentListener:
         self._agent.joins = True
 
     def agent_lost(self, error: SerfError) -> None:
-        now, reachability = self._clock(), self._agent.reachability
+        now = self._clock()
+        reachability = self._agent.reachability
         if not reachability.record_failure(now, str(error)):
             return
         if reachability.may_still_start(now):

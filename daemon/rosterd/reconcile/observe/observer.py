@@ -282,7 +282,8 @@ class Observer:
 
 
 def _changed_servers(before: Running | None, after: Running) -> list[ServerKey]:
-    old, new = before.backends if before else {}, after.backends
+    old = before.backends if before else {}
+    new = after.backends
     services = filter(changed_keys(old, new).__contains__, new)
     return [(service, name) for service in services for name in changed_keys(old.get(service, {}), new[service])]
 

@@ -273,7 +273,8 @@ class RuntimeStep:
 
     def _add_unchecked(self, action: AddServer, *, with_probe: bool) -> None:
         """Add a server whose first check HAProxy makes."""
-        service, server = action.service, action.server
+        service = action.service
+        server = action.server
         has_old_probe = (service, server.name) in self._running.probes  # it is removed in this step
         if with_probe and _takes_traffic(server) and is_on("check", action.options) and not has_old_probe:
             self._probe(service, server, waited_s=0.0)
@@ -430,7 +431,8 @@ class RuntimeStep:
 
         The last server does not: its sticky clients have nowhere to go, and HAProxy 3.2 fails its queued requests.
         """
-        service, facts = backend.service, self._context.facts.get(backend.service)
+        service = backend.service
+        facts = self._context.facts.get(backend.service)
         if service in self._context.cookies:
             return True
         return facts is not None and facts.leaves_by_maintenance and self._has_successor(backend)

@@ -47,7 +47,8 @@ class DirtySet:
     def running(self) -> Iterator[tuple[ServerKey, Server | None, RunningServer]]:
         """Each dirty server that HAProxy runs, with its desired line: None if it is to be removed."""
         for service, names in self.names.items():
-            wanted, found = self.wanted[service], self.found.get(service, _NO_SERVERS)
+            wanted = self.wanted[service]
+            found = self.found.get(service, _NO_SERVERS)
             for name in sorted(names):
                 if (server := found.get(name)) is not None:
                     yield (service, name), wanted.get(name), server

@@ -240,7 +240,8 @@ def _with_host_changes(actions: tuple[Action, ...], changes: tuple[HostChange, .
 
 def _services_with_other_rules(inputs: PlannerInput) -> frozenset[str]:
     """Return the services that are to get rules which the worker does not apply to them."""
-    contents, known = inputs.desired.contents, inputs.running_config.contents
+    contents = inputs.desired.contents
+    known = inputs.running_config.contents
     if contents is None or known is None or contents.hosts is known.hosts or contents.hosts == known.hosts:
         return frozenset()
     changed = (key for key, value in contents.hosts.items() if key.endswith(RULES) and known.hosts.get(key) != value)
@@ -308,7 +309,8 @@ class _Difference:
 
 def _config_difference(inputs: PlannerInput, running: Running, backends: BackendChanges) -> _Difference:
     """Compare the desired configuration with the worker's, apart from which servers they have."""
-    desired, known = inputs.desired, inputs.running_config
+    desired = inputs.desired
+    known = inputs.running_config
     contents = desired.contents
     if contents is None or not running.structure:
         return _Difference(structure_reasons(desired, running), is_edit=True)
@@ -388,7 +390,8 @@ def _changed_options(
     groups: dict[tuple[str, Options | None, Options], list[str]] = {}
     for key in sorted(changed_keys(known.options, wanted)):
         service, name = key
-        old, new = known.options.get(key), wanted.get(key)
+        old = known.options.get(key)
+        new = wanted.get(key)
         if new is not None and old != new and name in running.backends.get(service, {}):
             groups.setdefault((service, old, new), []).append(name)
     mixed = _services_with_mixed_options(wanted) if any(old is None for _, old, _ in groups) else frozenset()
@@ -511,7 +514,8 @@ class Planner:
             return False
         if planned.plan is None:
             return False
-        converged, self._converged = self._converged, None
+        converged = self._converged
+        self._converged = None
         # A disabled machine that leaves keeps its line, and yet begins the steps of a removal.
         has_leavers = any(name in desired.lines.get(service, ()) for service, name in self.transitions.departed)
         return converged == desired and not has_leavers

@@ -74,7 +74,9 @@ class RunningConfig:
 
     def sharing_options_of(self, desired: Desired) -> RunningConfig:
         """Share the desired options and routes if they are equal, so that later diffs compare by identity."""
-        found, wanted, known = self, desired.contents, self.contents
+        found = self
+        wanted = desired.contents
+        known = self.contents
         if wanted and self.options is not wanted.options and self.options == wanted.options:
             found = replace(found, options=wanted.options)
         if wanted and known and known.hosts is not wanted.hosts and known.hosts == wanted.hosts:
@@ -95,7 +97,8 @@ def _with_hosts(contents: ParsedConfig, actions: Iterable[Action]) -> ParsedConf
 
 def _with_backends(contents: ParsedConfig, actions: Iterable[Action], desired: Desired) -> ParsedConfig:
     """Return the contents after backends came and went; the worker keeps the `defaults` sections that it has."""
-    names, wait_servers = dict(contents.backends.names), dict(contents.backends.wait_servers)
+    names = dict(contents.backends.names)
+    wait_servers = dict(contents.backends.wait_servers)
     for action in actions:
         if isinstance(action, AddBackend):
             names[action.service] = action.base

@@ -37,7 +37,8 @@ class Survivors:
 
     def among(self, reasons: tuple[Reason, ...], desired: Desired, now: float) -> tuple[Reason, ...]:
         """Return those of a plan's reasons that have survived. It is called with each plan, also without reasons."""
-        reloaded, self._unjudged = self._unjudged, None
+        reloaded = self._unjudged
+        self._unjudged = None
         if reloaded is not None:
             self._judge(reloaded, reasons, desired, now)
         if not reasons:

@@ -256,7 +256,8 @@ class _SeenServers:
         not_down: list[ServerKey] = []
         taken_out = dict(self.taken_out)
         for service in changed_keys(self._backends, backends):
-            before, after = self._backends.get(service, {}), backends.get(service, {})
+            before = self._backends.get(service, {})
+            after = backends.get(service, {})
             for name in changed_keys(before, after):
                 key = service, name
                 server = after.get(name)

@@ -53,7 +53,8 @@ class Membership:
     @property
     def balancers(self) -> Table:
         """The table of the balancers alone. Every pass needs it, so only changed members are visited."""
-        entries, known = self.table.entries, self._balancers.entries
+        entries = self.table.entries
+        known = self._balancers.entries
         changed = changed_keys(self._searched_for_balancers.entries, entries)
         found = {name: entries[name] for name in changed if name in entries and _is_balancer(entries[name])}
         if found or not changed.isdisjoint(known):
@@ -74,7 +75,8 @@ class Membership:
 
     def inherit(self, names: Iterable[str], now: float) -> None:
         """Add servers that HAProxy already runs and that the agent has not reported."""
-        inherited, known = inherit(names, now), self.table
+        inherited = inherit(names, now)
+        known = self.table
         unlisted = inherited.entries.keys() - known.entries.keys()
         entries = plain(inherited.entries) | plain(known.entries)
         self.table = Table(entries, known.rules, known.unlisted | unlisted)

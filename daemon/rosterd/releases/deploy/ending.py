@@ -71,7 +71,8 @@ def _tell_cost(deploy: Deploy, facts: Facts, pause: Pause) -> Decision:
 def _after_removal(deploy: Deploy, facts: Facts) -> Decision:
     if deploy.is_in_place:
         return end(deploy, facts, deploy.exit_code)
-    engines, is_kept = facts.engines, deploy.exit_code == DONE
+    engines = facts.engines
+    is_kept = deploy.exit_code == DONE
     left = [each for each in engines.among(deploy.old if is_kept else deploy.new) if each.is_running]
     are_all_removed = not engines.lost_hosts and not left
     summary = None if deploy.is_recovery else replace(summary_of(deploy, facts), are_all_removed=are_all_removed)

@@ -80,7 +80,8 @@ def _meet(deploy: Deploy, facts: Facts, conflict: Conflict) -> Decision:
 
 def _take_over(deploy: Deploy, facts: Facts, conflict: Conflict) -> Decision:
     """Enter an abandoned deploy at the step that finishes or undoes it."""
-    other, running = conflict.switch, refs_of(facts.engines.running)
+    other = conflict.switch
+    running = refs_of(facts.engines.running)
     old = tuple(ref for ref in running if facts.identities.get(ref) in other.old)
     new = tuple(ref for ref in running if ref not in old and (not other.new or facts.identities.get(ref) in other.new))
     adopted = replace(other, holder=deploy.switch.holder, owner=deploy.switch.owner, holds_requests=False)
@@ -150,7 +151,9 @@ def try_old(deploy: Deploy, facts: Facts) -> Decision:
 
 def _await_writes(deploy: Deploy, facts: Facts) -> Decision:
     """The site serves meanwhile. If its requests were held already, a long upload would make them all time out."""
-    writes, limit_s, waited_s = facts.awaited_requests, deploy.options.grace_period_s, facts.now - deploy.since
+    writes = facts.awaited_requests
+    limit_s = deploy.options.grace_period_s
+    waited_s = facts.now - deploy.since
     may_have_writes = writes or (facts.silence and waited_s < PAUSE_S)
     if not may_have_writes:
         return _hold(deploy, facts)

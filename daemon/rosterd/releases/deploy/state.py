@@ -17,7 +17,9 @@ from rosterd.releases.verdict import Verdict
 from rosterd_node.shared import advice
 from rosterd_node.shared.deploy_protocol import Aftermath, Command, Container, Engines, Verb
 
-DONE, FAILED, REFUSED = 0, 1, 2
+DONE = 0
+FAILED = 1
+REFUSED = 2
 """The exit codes of the script."""
 
 

@@ -31,7 +31,8 @@ from rosterd_node.shared.tags import switch as switch_in
 
 def why_failed(deploy: Deploy, facts: Facts) -> str:
     """Return what ends a deploy at any step between the start of the new containers and the removal of the old ones."""
-    engines, is_committed = facts.engines, deploy.step is DeployStep.RETIRE
+    engines = facts.engines
+    is_committed = deploy.step is DeployStep.RETIRE
     if engines.is_interrupted and not is_committed:
         return "interrupted"
     if engines.lost_hosts and not is_committed:

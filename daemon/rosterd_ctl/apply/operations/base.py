@@ -179,7 +179,8 @@ class Operation(ABC):
 
         Their anonymous volumes are stored too: what visitors write there has to outlast an undo.
         """
-        records, replicas = self._trial.records, []
+        records = self._trial.records
+        replicas = []
         for part in self.parts:
             anonymous = [mount.target for mount in part.step.service.mounts if not mount.source]
             for host, container in part.inspect_new():
@@ -194,7 +195,9 @@ class Operation(ABC):
 
     def _copy_stored_files(self, is_cancelled: Callable[[], bool] = lambda: False) -> None:
         """Fill the late volumes from the stopped containers. Each copy is recorded before it can take a write."""
-        context, records, needless = self._trial.context, self._trial.records, []
+        context = self._trial.context
+        records = self._trial.records
+        needless = []
         for part in self.parts:
             for planned in part.step.late_copies:
                 host = host_named(context.hosts, planned.destination.host)

@@ -94,7 +94,8 @@ class Data(Operation):
 
     def _record_data(self) -> None:
         """Store where the data lies, and which image has run on it."""
-        context, records = self._trial.context, self._trial.records
+        context = self._trial.context
+        records = self._trial.records
         states = [read_host_state(host, context.project, records.ledger) for host in context.hosts]
         records.ledger = records.ledger.with_hosts(states)
         records.save()

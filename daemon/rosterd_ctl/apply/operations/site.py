@@ -36,7 +36,8 @@ class Site(Operation):
     def __init__(self, trial: Trial, step: Step, earlier: Sequence[Site]) -> None:
         super().__init__(trial, step)
         self._context = trial.context
-        project, locks = trial.context.project, trial.records.locks
+        project = trial.context.project
+        locks = trial.records.locks
         self._apps = [ServiceContainers(project, app, locks) for app in step.apps]
         self._listening_apps: list[ServiceContainers] = []
         """The apps whose old version accepts connections. Any other may never do so."""

@@ -58,7 +58,8 @@ def take_down(session: Session, *, deletes_data: bool, keeps_names: bool = False
 
 def _gaps(session: Session) -> list[str]:
     """Return why the project cannot be seen whole."""
-    found, served = session.found, session.found.served()
+    found = session.found
+    served = session.found.served()
     gaps = [cause.partition("\n")[0] for cause in found.unreached.values()]
     gaps += (f"the balancer on {name} does not respond ({cause})" for name, cause in served.silent.items())
     strangers = {server.host for server in served.servers if not server.is_retired} - found.names
@@ -69,9 +70,13 @@ def _gaps(session: Session) -> list[str]:
 class _Removal(Change):
     def __init__(self, session: Session, gaps: Sequence[str], *, deletes_data: bool, keeps_names: bool) -> None:
         self._keeps_names = keeps_names
-        self._session, self._project, self._gaps, self._deletes_data = session, session.project, gaps, deletes_data
+        self._session = session
+        self._project = session.project
+        self._gaps = gaps
+        self._deletes_data = deletes_data
         self._hosts = {host.name: host for host in session.hosts}
-        self._all_names, self._served = session.found.names, session.found.served()
+        self._all_names = session.found.names
+        self._served = session.found.served()
         self._balancers = [host for host in session.hosts if host.name in self._served.balancers]
         self._sites = Sites(Presence(self._project, self._all_names), self._balancers)
         self._make_plan()
@@ -151,7 +156,8 @@ class _Removal(Change):
         return Question([*losses, effect])
 
     def running_migrations(self) -> Sequence[RunningMigration]:
-        seen, running = self._session.seen, list[RunningMigration]()
+        seen = self._session.seen
+        running = list[RunningMigration]()
         for state in seen.states:
             migrations = [each for each in state.containers if plan.kind_of(each, seen.history) is Kind.MIGRATION]
             running += (RunningMigration(self._hosts[state.name], each) for each in migrations if each.is_running)

@@ -53,7 +53,8 @@ def _depths(history: History) -> dict[str, int]:
 def ledger_after_down(ledger: Ledger, inventories: Sequence[Inventory], history: History) -> Ledger:
     """Return the ledger with all that only the containers know. It is stored before the first one goes."""
     ledger = ledger.with_hosts([inventory.state for inventory in inventories])
-    data, anonymous = dict(ledger.data), dict(ledger.anonymous_volumes)
+    data = dict(ledger.data)
+    anonymous = dict(ledger.anonymous_volumes)
     for inventory in inventories:
         host = inventory.state
         data[host.name] = _with_unrecorded(data[host.name], host, history)

@@ -65,7 +65,8 @@ def networks_of(project: str, inventory: Inventory, history: History, ledger: Le
 
 def data_of(project: str, inventory: Inventory, history: History, ledger: Ledger) -> Iterator[Resource]:
     """Yield what `--volumes` deletes, and the data that it leaves."""
-    host, folder = inventory.state, project_folder(project)
+    host = inventory.state
+    folder = project_folder(project)
     users = dict(_foreign_uses(project, inventory))
     anonymous = anonymous_volumes(inventory, history, ledger)
     recorded = {source for data in ledger.data.get(host.name, {}).values() for source in data.sources.values()}
@@ -98,7 +99,8 @@ def anonymous_volumes(inventory: Inventory, history: History, ledger: Ledger) ->
     for container in inventory.containers:
         mounted = {mount.source for mount in container.mounts.values()}
         uses.append((container.service, mounted))
-    found, borrowed = set(ledger.anonymous_volumes.get(host.name, ())), set[str]()
+    found = set(ledger.anonymous_volumes.get(host.name, ()))
+    borrowed = set[str]()
     for service, sources in uses:
         found |= sources
         if _borrows_from_stranger(service, history):

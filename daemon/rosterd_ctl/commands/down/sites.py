@@ -25,7 +25,8 @@ class Sites:
     """`balancers` are the hosts whose balancer responds; there is at least one."""
 
     def __init__(self, presence: Presence, balancers: Sequence[Host]) -> None:
-        self._presence, self._balancers = presence, balancers
+        self._presence = presence
+        self._balancers = balancers
 
     def names(self) -> list[str]:
         names: set[str] = set()
@@ -85,7 +86,8 @@ class Sites:
 
     def _read_remains(self, names: Collection[str]) -> tuple[list[str], set[str]]:
         """Return what the balancers still have of the project, and all sites without containers."""
-        remains, vacant = list[str](), set[str]()
+        remains = list[str]()
+        vacant = set[str]()
         for host, view in zip(self._balancers, in_parallel(read_view, self._balancers), strict=True):
             remains += (f"{host.name} still has {thing}" for thing in self._presence.remains_in(view, names))
             vacant.update(site["name"] for site in view.status["services"] if site["forgotten_in_s"] is not None)

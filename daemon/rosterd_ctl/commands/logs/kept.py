@@ -26,7 +26,9 @@ class KeptLogs:
     """`window` is a container that has the project's folder."""
 
     def __init__(self, host: Host, window: str, project: str) -> None:
-        self._host, self._window, self._folder = host, window, project_folder(project)
+        self._host = host
+        self._window = window
+        self._folder = project_folder(project)
 
     def history(self) -> History:
         content = self._read(HISTORY)

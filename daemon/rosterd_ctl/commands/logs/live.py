@@ -19,7 +19,9 @@ class LiveLog:
     """It repeats no line, also across the container's restarts."""
 
     def __init__(self, host: Host, container: Container, choice: Choice) -> None:
-        self.host, self._container, self._choice = host, container, choice
+        self.host = host
+        self._container = container
+        self._choice = choice
         self._source = f"{container.name}@{host.name}"
         self._read_until = ""
         self._has_failed = False

@@ -58,7 +58,8 @@ def show_logs(session: Session, choice: Choice, *, follow: bool, timestamps: boo
                 log.follow(show, is_running=container.is_running)
         return False
 
-    hosts, targets = session.hosts, session.chosen.targets
+    hosts = session.hosts
+    targets = session.chosen.targets
     found = find_logs(hosts, targets, choice)
     logs = {container.id: LiveLog(host, container, choice) for host, container in found.live}
     for line in sorted([*found.kept_lines, *_last_lines(logs.values())]):

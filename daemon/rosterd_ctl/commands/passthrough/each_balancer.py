@@ -13,7 +13,8 @@ from rosterd_ctl.console import print_message
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.remote.hosts import Host
 
-FAILED, TOO_OLD = 1, 7
+FAILED = 1
+TOO_OLD = 7
 
 
 def run(session: Session, arguments: Sequence[str]) -> int:

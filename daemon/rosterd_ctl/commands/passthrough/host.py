@@ -19,7 +19,8 @@ _PREFER_BALANCER: Final = ("backup", "token")
 
 def run_on_host(session: Session, name: str, arguments: Sequence[str]) -> int:
     """Run a command of `rosterd-host`, and return its exit code."""
-    urls, checkout = session.named_urls, session.chosen.checkout
+    urls = session.named_urls
+    checkout = session.chosen.checkout
     words = [name, *arguments]
     if name in _TAKE_ADDRESS and "--address" not in arguments:
         address = checkout.targets().addresses.get(urls[0])

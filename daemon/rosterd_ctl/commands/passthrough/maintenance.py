@@ -47,7 +47,8 @@ def parse_call(command: str, arguments: Sequence[str]) -> Call | None:
     """Return the call, or None unless it is about a whole service."""
     if command not in COMMANDS:
         return None
-    service, others = None, []
+    service = None
+    others = []
     words = list(arguments)
     while words:
         word = words.pop(0)
@@ -64,7 +65,8 @@ def parse_call(command: str, arguments: Sequence[str]) -> Call | None:
 
 def switch(session: Session, call: Call) -> int:
     """Begin or end a site's maintenance, and return the exit code."""
-    balancer, chosen = session.balancer, session.chosen
+    balancer = session.balancer
+    chosen = session.chosen
     done = calls.captured(balancer, call.arguments_for(call.service))
     may_be_compose_name = done.returncode == _NODE_ERROR and chosen.targets.name
     sites = _sites_meant(session, call) if may_be_compose_name else []

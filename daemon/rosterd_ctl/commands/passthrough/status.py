@@ -166,7 +166,8 @@ def _project_in_question(session: Session) -> str:
 
 def _survey(session: Session) -> None:
     """Read the project on its hosts. Raises Refused if there is no such project."""
-    seen, chosen = session.survey(), session.chosen
+    seen = session.survey()
+    chosen = session.chosen
     if _is_given_by_options(session):
         session.found.add_placed()  # in place of the hosts of the Compose file
     is_known = seen.history.releases or seen.containers or _is_locked(session.project, seen.states)

@@ -187,7 +187,9 @@ def _archive(files: Mapping[str, str]) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         for name, text in files.items():
-            entry, content = tarfile.TarInfo(name), text.encode()
-            entry.size, entry.mode = len(content), 0o600
+            entry = tarfile.TarInfo(name)
+            content = text.encode()
+            entry.size = len(content)
+            entry.mode = 0o600
             archive.addfile(entry, io.BytesIO(content))
     return buffer.getvalue()

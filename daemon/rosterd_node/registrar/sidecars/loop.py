@@ -79,7 +79,9 @@ class Registrar:
     """The loop, for the container that this process runs in."""
 
     def __init__(self, api: docker.APIClient, agents: Agents, place: Place) -> None:
-        self._api, self._agents, self._place = api, agents, place
+        self._api = api
+        self._agents = agents
+        self._place = place
         self._rpc_auth = secrets.token_hex(16)
         self._engine = Engine(api, place.id)
         self._pool = ThreadPoolExecutor(WORKERS)
@@ -132,7 +134,8 @@ class Registrar:
             self._act(f"remove {mark}", self._agents.remove, agents[mark].id)
         staying = {}
         for mark, container in running.items():
-            run, has_agent = self._runs[mark], mark in agents and agents[mark].state == "running"
+            run = self._runs[mark]
+            has_agent = mark in agents and agents[mark].state == "running"
             is_stopping = self._engine.is_stopping(container.id)
             run.had_agent |= has_agent
             # An earlier release may have started an agent for a container that is ignored now.
@@ -154,7 +157,8 @@ class Registrar:
         for mark, member in by_mark(members).items():
             if (run := self._runs.get(mark)) is None:
                 continue
-            run.states, health = states_of(member), running[mark].health
+            run.states = states_of(member)
+            health = running[mark].health
             if has_outdated_health(member, running[mark]):
                 self._act(f"{health} {mark}", self._query, 1, f"-node={member.name}", HEALTH_QUERIES[health])
             if run.ask_at is None:
@@ -222,7 +226,8 @@ class Registrar:
         rpc_auth = self._rpc_auth if container.id == self._place.id else secrets.token_hex(16)
         run.agent_key = self._agents.stored_key()
         self._agents.start(container, tags, join, rpc_auth)
-        run.had_agent, run.has_left = True, False
+        run.had_agent = True
+        run.has_left = False
         log("agent.started", container=container.name, address=container.address, tags=tags)
 
     def _check_key(self, container: Container, run: _Run, agent: str, own_agent: str) -> None:
@@ -270,7 +275,8 @@ class Registrar:
 
     def _serf(self, *arguments: str) -> str:
         """Run a command on the registrar's own agent; empty if it fails, as it does while that agent starts."""
-        command, environ = ["serf", *arguments], {**os.environ, "SERF_RPC_AUTH": self._rpc_auth}
+        command = ["serf", *arguments]
+        environ = {**os.environ, "SERF_RPC_AUTH": self._rpc_auth}
         try:
             return subprocess.run(  # noqa: S603  no shell
                 command, env=environ, capture_output=True, text=True, timeout=SERF_TIMEOUT_S, check=True

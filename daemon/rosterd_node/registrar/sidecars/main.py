@@ -57,7 +57,8 @@ def _remedy_for_engine() -> str:
 def _registrar(environ: Mapping[str, str]) -> Registrar:
     try:
         api = docker.from_env(max_pool_size=2 * WORKERS).api
-        own, engine = api.inspect_container(_own_container()), api.info()
+        own = api.inspect_container(_own_container())
+        engine = api.info()
     except DockerException as error:
         raise SetupError(f"{error}: {_remedy_for_engine()}") from error
     network = network_of(own, environ.get("REGISTRAR_NETWORK", ""))

@@ -37,7 +37,9 @@ class Subscriber(Protocol):
 
 class CounterFeed:
     def __init__(self, socket: HAProxySocket, haproxy: HAProxyState, clock: Callable[[], float]) -> None:
-        self._socket, self._haproxy, self._clock = socket, haproxy, clock
+        self._socket = socket
+        self._haproxy = haproxy
+        self._clock = clock
         self._wakeups: dict[Subscriber, asyncio.Event] = {}
 
     async def read(
