@@ -277,7 +277,8 @@ def fault_during(request, change):
     if not fault_of(request, before) or not fault_of(request, after):
         return ""
     if request.reached:
-        return "" if _is_undone_by_reload(request, change) or _precedes_agent(request, change) else fault_of(request, after)
+        is_excepted = _is_undone_by_reload(request, change) or _precedes_agent(request, change)
+        return "" if is_excepted else fault_of(request, after)
     is_late = request.ended_at >= change.began_at + DRAIN_S
     if not change.is_graceful() or (is_late and after.is_cut_at_deadline(section, request.home)):
         return ""

@@ -119,8 +119,7 @@ class Run:
             case "ready-local":
                 await self._command("ready", "--local", *names)
             case "forget":
-                for name in names:
-                    await self._command("forget", name)
+                await self._forget(names)
             case "restart":
                 await asyncio.to_thread(self.balancer.restart_daemon)
                 await asyncio.to_thread(self.balancer.wait_ready)
@@ -130,6 +129,10 @@ class Run:
                 await self._set_holds(SHORT_HOLDS)
                 await asyncio.sleep(SHORT_HOLDS["max_hold_s"])
         return []
+
+    async def _forget(self, names):
+        for name in names:
+            await self._command("forget", name)
 
     async def _change_machines(self, step):
         for name in step.machines:
