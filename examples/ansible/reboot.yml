@@ -51,4 +51,4 @@
       rescue:
         - name: Say which machine is left out
           ansible.builtin.fail:
-            msg: "{{ inventory_hostname }} is left out of the traffic: correct the error above, and run reboot.yml again"
+            msg: "{{ inventory_hostname }} may be left out of the traffic: correct the error above, and run reboot.yml again"

@@ -36,5 +36,5 @@
         - name: Say which machine is left out
           ansible.builtin.fail:
             msg: >-
-              {{ inventory_hostname }} is left out of the traffic: correct the error above, and run
+              {{ inventory_hostname }} may be left out of the traffic: correct the error above, and run
               rejoin.yml --limit {{ inventory_hostname }} before any other machine leaves

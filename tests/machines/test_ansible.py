@@ -416,7 +416,7 @@ def test_rerun_ends_the_drain_of_a_failed_reboot(adopted: Adopted) -> None:
     web2 = adopted.fleet.machines["web2"]
     with adopted.traffic("failed reboot, and rerun"):
         web2.succeed("cd /usr/sbin && mv shutdown shutdown.real && ln -s /bin/false shutdown")
-        adopted.fleet.fail("reboot.yml --limit web2", "web2 is left out of the traffic")
+        adopted.fleet.fail("reboot.yml --limit web2", "web2 may be left out of the traffic")
         web2.succeed("cd /usr/sbin && mv shutdown.real shutdown")
         assert not adopted.is_served()
         adopted.append("inventory.ini", "absent\n")
@@ -436,7 +436,7 @@ def test_balancer_that_is_down_is_skipped_only_by_name(adopted: Adopted) -> None
         fleet.succeed(f"site.yml {skip}")
         fleet.succeed(f"rejoin.yml {skip}")
         fleet.succeed(f"reboot.yml --limit web1 {skip}")
-        fleet.fail(f"rejoin.yml {skip} --extra-vars rosterd_node_port=1", "web1 is left out of the traffic")
+        fleet.fail(f"rejoin.yml {skip} --extra-vars rosterd_node_port=1", "web1 may be left out of the traffic")
         fleet.succeed(f"rejoin.yml --limit web1 {skip}")
     assert answers(lb2) == set(WEBS)
 
