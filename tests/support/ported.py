@@ -24,6 +24,7 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any, Self
 
+from rosterd.proxy.config_text.notice import without_notice
 from rosterd.proxy.runtime_api.master import parse_proc
 from testbed.balancer import Balancer, WebNode
 from testbed.web_server import WebServer
@@ -279,7 +280,7 @@ class Site:
             found.append(f"rosterd plan: {plan.stdout}{plan.stderr}")
         rendered = self.balancer.daemon.command("render").stdout
         text = self.balancer.haproxy.config.read_text(encoding="utf-8")
-        if rendered != text:
+        if rendered != without_notice(text):
             found.append("the file differs from rosterd render")
         if (of_file := _lines_of(text)) != (of_haproxy := self._running_lines()):
             found.append(f"the file has {of_file}, HAProxy runs {of_haproxy}")
