@@ -19,9 +19,17 @@ from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped] 
 from tests.times import time_of
 
 TREE: Final = Path(__file__).parents[1]
-LONG: Final = tuple(
-    f"tests/{name}/"
-    for name in ("integration", "scenarios", "contract", "examples", "faults", "fuzz", "compat", "apps", "monitoring")
+LONG: Final = (
+    "tests/integration/",
+    "tests/scenarios/",
+    "tests/contract/",
+    "tests/examples/",
+    "tests/faults/",
+    "tests/fuzz/",
+    "tests/histories/",
+    "tests/compat/",
+    "tests/apps/",
+    "tests/monitoring/",
 )
 SHARED: Final = 'scope="module"'
 
