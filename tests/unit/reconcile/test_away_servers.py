@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -30,6 +31,7 @@ from tests.simulation.world import Node, World, world
 from tests.support.deciding import HOLD, LONGEST, NODES, VIEW, Balancer, web
 from tests.support.loop import blueprint
 from tests.support.rendering import InProcessRenderer
+from tests.support.waiting import until
 
 READY, DRAIN, MAINT = AdminState.READY, AdminState.DRAIN, AdminState.MAINT
 POLLS = {"observe_interval_s": 10.0}
@@ -172,6 +174,22 @@ async def test_state_that_is_found_only_during_the_removal_keeps_the_server(tmp_
         assert fleet.state() is MAINT
         await fleet.set("ready")
         assert serving(fleet.balancer) == {"web-1", "web-2"}
+
+
+async def test_state_is_found_if_the_leave_arrives_while_a_pass_renders(tmp_path):
+    async with fleet_of(tmp_path, Manner("sticky", POLLS, {"sticky": "cookie"})) as fleet:
+        renderer = fleet.balancer.loop.renderer
+        texts_before = renderer.texts
+        await fleet.set("maint", seconds=0.0)
+        renderer.gate.clear()
+        joining = asyncio.create_task(fleet.join("web-3", "10.0.0.3"))
+        await until(lambda: renderer.texts > texts_before)
+        fleet.cluster.change("web-1", status="left")
+        fleet.balancer.update_agent(fleet.cluster)
+        renderer.gate.set()
+        await joining
+        assert (fleet.state(), fleet.balancer.served_names) == (MAINT, {"web-2", "web-3"})
+
 
 
 @pytest.mark.parametrize("how", ["left", "failed", "reaped"])

@@ -66,13 +66,13 @@ class DecideStage:
         served = self.decisions.served
         away_drains = self.manual.away_drains
         goal = await self._decide(now)
+        if self.agent.snapshot is not snapshot:
+            # The first list of a burst has only some of its members, which would get all the waiting requests.
+            goal = await self._decide(now)
         if self._changes_away_drain(away_drains) or self._removes_by_maintenance(served):
             # We are about to put a server into maintenance. That would hide a `disable server` or an `enable server`
             # sent since the last poll, so poll again.
             await self.poll_now()
-            goal = await self._decide(now)
-        if self.agent.snapshot is not snapshot:
-            # The first list of a burst has only some of its members, which would get all the waiting requests.
             goal = await self._decide(now)
         return goal
 
