@@ -2,6 +2,7 @@
 
 import asyncio
 import ssl
+from functools import partial
 
 import psutil
 import pytest
@@ -14,8 +15,18 @@ from testbed.authority import authority
 from testbed.loopback import free_port
 from testbed.polling import until
 from testbed.receivers import SECRET, mail_server, webhook
+from tests.support.loop_clock import hurried
 
 MESSAGE = Message("title", "one\ntwo", "warning")
+PATIENT_S = 180.0
+"""Each call starts a process that loads Apprise, which takes long on a busy machine."""
+
+send = partial(sender.send, within_s=PATIENT_S)
+
+
+@pytest.fixture(autouse=True)
+def patient_checks(monkeypatch):
+    monkeypatch.setattr(sender, "WITHIN_S", PATIENT_S)
 
 
 async def test_check_refuses_what_could_never_be_sent_and_sends_nothing():
@@ -52,9 +63,9 @@ async def test_receiver_stays_in_use_if_its_check_times_out(monkeypatch):
 async def test_recipient_that_has_accepted_is_spared_the_next_attempt():
     with mail_server() as mail:
         url, mail.refused = f"{mail.url},to@example.org&cc=cc@example.org", {"to@example.org", "cc@example.org"}
-        first = await sender.send(url, MESSAGE)
+        first = await send(url, MESSAGE)
         mail.refused = set()
-        second = await sender.send(url, MESSAGE, skipped=first.accepted_by)
+        second = await send(url, MESSAGE, skipped=first.accepted_by)
     assert ("recipient" in first.error, second.error) == (True, "")
     assert SECRET not in repr(first)
     assert mail.recipients == [f"{SECRET}@example.org", "to@example.org", "cc@example.org"]
@@ -63,14 +74,14 @@ async def test_recipient_that_has_accepted_is_spared_the_next_attempt():
 async def test_webhook_may_take_longer_than_apprise_would_wait():
     with webhook() as hook:
         hook.delay_s = 4.5
-        assert (await sender.send(hook.url.partition("?")[0], MESSAGE)).error == ""
+        assert (await send(hook.url.partition("?")[0], MESSAGE)).error == ""
 
 
 async def test_failure_has_its_cause_and_no_secret():
     closed = f"127.0.0.1:{free_port()}/{SECRET}"
     with webhook() as hook:
         hook.status = 403
-        attempts = sender.send(hook.url, MESSAGE), sender.send(f"json://{closed}", MESSAGE)
+        attempts = send(hook.url, MESSAGE), send(f"json://{closed}", MESSAGE)
         results = await asyncio.gather(*attempts, sender.fetch(f"http://{closed}"))
     errors = [each.error for each in results]
     assert errors == ["it responds with status 403", "connection refused", "connection refused"]
@@ -88,11 +99,9 @@ async def test_mail_needs_a_trusted_certificate_and_the_password(tmp_path, monke
 
     with mail_server(tls_context=context, authenticator=log_in, auth_required=True) as mail:
         url = mail.url.replace("mailto://127.0.0.1", "mailtos://me:right@localhost")
-        assert "certificate" in (await sender.send(url, MESSAGE)).error
+        assert "certificate" in (await send(url, MESSAGE)).error
         monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca"))
-        refused, accepted = await asyncio.gather(
-            sender.send(url.replace("right", "wrong"), MESSAGE), sender.send(url, MESSAGE)
-        )
+        refused, accepted = await asyncio.gather(send(url.replace("right", "wrong"), MESSAGE), send(url, MESSAGE))
     assert "password" in refused.error
     assert accepted.error == ""
     assert [each.splitlines() for each in mail.messages] == [["title", "one", "two"]]
@@ -104,10 +113,12 @@ async def test_process_shows_no_url_and_ends_at_its_time_limit():
 
     with webhook() as hook:
         hook.status = None
-        sending = asyncio.create_task(sender.send(hook.url, MESSAGE, within_s=3))
+        sending = asyncio.create_task(send(hook.url, MESSAGE))
         (process,) = await asyncio.to_thread(until, senders, "the process")
         assert SECRET not in repr((process.cmdline(), process.environ()))
-        assert "3 s" in (await sending).error
+        await asyncio.to_thread(until, lambda: hook.attempts, "its request")
+        with hurried():
+            assert "180 s" in (await sending).error
     assert not process.is_running()
 
 

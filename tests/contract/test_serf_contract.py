@@ -19,13 +19,14 @@ from rosterd.serf.subscription import SerfTiming, Subscription
 from testbed.loopback import free_address, free_port
 from testbed.serf_agent import SerfAgent
 from tests.contract.serf_wires import FakeWire, RealWire, RecordingListener, Wire
+from tests.support.loop_clock import hurried
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-QUICK = SerfTiming(request_timeout=3.0, backoff_first=0.05, backoff_max=0.2)
+QUICK = SerfTiming(request_timeout=30.0, backoff_first=0.05, backoff_max=0.2)
 PATIENT_S = 60.0
 """Long enough for a busy machine; the benchmarks measure the real times."""
 
@@ -119,7 +120,8 @@ async def test_agent_that_hangs_is_lost_at_the_deadline_and_reached_again(wire: 
     await wire.start()
     async with listening(wire) as listener:
         wire.pause()
-        await listener.until(lambda: listener.errors, PATIENT_S)
+        with hurried():
+            await listener.until(lambda: listener.errors, PATIENT_S)
         assert isinstance(listener.errors[0], SerfUnreachable)
         assert "no answer to `" in str(listener.errors[0])
         wire.resume()

@@ -7,7 +7,7 @@ import random
 import socket
 import threading
 import tracemalloc
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -25,12 +25,13 @@ from rosterd.serf.subscription import SerfTiming, Subscription
 from testbed.loopback import free_port
 from testbed.serf_fake import FakeAgent, FakeMember, many_members, with_empty_maps
 from tests.contract.serf_wires import RecordingListener
+from tests.support.loop_clock import hurried
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-QUICK = SerfTiming(request_timeout=2.0, poll_interval=0.02, backoff_first=0.02, backoff_max=0.1)
+QUICK = SerfTiming(request_timeout=30.0, poll_interval=0.02, backoff_first=0.02, backoff_max=0.1)
 PATIENT_S = 60.0
 
 
@@ -79,7 +80,8 @@ async def test_invalid_reply_is_a_lost_agent_until_replies_are_valid_again(
     """The error has the right type, and no snapshot is made of the reply."""
     agent.garble = garble
     async with listening_to(agent) as listener:
-        await listener.until(lambda: listener.errors, PATIENT_S)
+        with hurried() if kind is SerfUnreachable else nullcontext():
+            await listener.until(lambda: listener.errors, PATIENT_S)
         assert type(listener.errors[0]) is kind
         assert listener.snapshots == []
         agent.garble = None

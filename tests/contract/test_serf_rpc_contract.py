@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, nullcontext
 from typing import TYPE_CHECKING
 
 import pytest
@@ -30,6 +30,7 @@ from serf_rpc.log_lines import member_named
 from testbed.loopback import free_address
 from testbed.serf_agent import SerfAgent
 from tests.contract.serf_wires import FakeWire, RealWire, Wire
+from tests.support.loop_clock import hurried
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
@@ -43,8 +44,8 @@ WITHIN_S = 60.0
 """Long enough for a slow and busy machine."""
 
 PATIENT = Deadlines(reply_s=WITHIN_S, join_s=WITHIN_S, leave_s=WITHIN_S, keys_s=WITHIN_S)
-HASTY = Deadlines(reply_s=3.0, heartbeat_s=0.1)
-"""For agents that hang: short, but long enough to connect on a busy machine."""
+HASTY = Deadlines(reply_s=30.0, heartbeat_s=0.1)
+"""For agents that hang: a reply is overdue before the test's own limit ends."""
 
 
 @pytest.fixture(params=["fake", "real"])
@@ -316,9 +317,10 @@ async def test_agent_that_hangs_ends_every_call(wire: Wire) -> None:
     """An overdue reply closes the connection: all calls raise an error, and so does each later one."""
     async with connect(wire.rpc_address, auth_key=KEY, deadlines=HASTY) as agent:
         wire.pause()
-        outcomes = await asyncio.gather(agent.members(), agent.stats(), agent.members(), return_exceptions=True)
+        with hurried():
+            outcomes = await asyncio.gather(agent.members(), agent.stats(), agent.members(), return_exceptions=True)
         assert {type(outcome) for outcome in outcomes} == {AgentUnreachable}
-        assert str(outcomes[0]) == "no answer to `members` within 3 s"
+        assert str(outcomes[0]) == "no answer to `members` within 30 s"
         with pytest.raises(AgentUnreachable):
             await agent.members()
         wire.resume()
@@ -332,7 +334,7 @@ async def test_stream_ends_with_its_agent(wire: Wire, *, hangs: bool) -> None:
             wire.pause()
         else:
             await wire.kill()
-        with pytest.raises(AgentUnreachable):
+        with pytest.raises(AgentUnreachable), hurried() if hangs else nullcontext():
             await first(events)
         wire.resume()
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+from contextlib import nullcontext
 from typing import TYPE_CHECKING
 
 import pytest
@@ -13,20 +14,23 @@ from rosterd.model import AdminState
 from rosterd.serf import state_change
 from rosterd.serf.state_change import ChangeTimeouts, NodeResult, NotShown, Shown, ShownBefore, change_state
 from rosterd_node import state_handler
-from serf_rpc import Member, connect
+from serf_rpc import Deadlines, Member, QueryAck, QueryAnswer, connect
+from serf_rpc.messages import Members, Message
 from testbed.serf_fake import FakeAgent, FakeMember
 from tests.contract.serf_wires import FakeWire, Handler, RealWire, Wire
+from tests.support.loop_clock import hurried, skip
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
 PATIENCE = ChangeTimeouts(agent_s=20.0, nodes_s=60.0)
-IN_VAIN = ChangeTimeouts(agent_s=20.0, nodes_s=5.0)
-"""For a node that does not follow."""
+IN_VAIN = ChangeTimeouts(agent_s=120.0, nodes_s=60.0)
+"""For a node that does not follow. The test skips most of the wait, which a reply of the agent has to outlast."""
 
 HASTY = ChangeTimeouts(agent_s=2.0, nodes_s=60.0)
-"""For an agent that is lost: short, but long enough for an answer on a busy machine."""
+"""For an agent that hangs from the start."""
 
 WITHIN_S = 60.0
 KEY = "k"
@@ -41,9 +45,26 @@ async def wire(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[
     await wire.close()
 
 
+@pytest.fixture
+def received(monkeypatch: pytest.MonkeyPatch) -> list[Message]:
+    """The messages of the agent that a running change has processed."""
+    messages: list[Message] = []
+    receive = state_change.StateChange.receive
+
+    def record(change: state_change.StateChange, message: Message, now: float) -> None:
+        receive(change, message, now)
+        messages.append(message)
+
+    monkeypatch.setattr(state_change.StateChange, "receive", record)
+    return messages
+
+
 async def rows(wire: Wire) -> dict[str, Member]:
     """Return the local agent's member table."""
-    async with asyncio.timeout(WITHIN_S), connect(wire.rpc_address, auth_key=KEY) as agent:
+    async with (
+        asyncio.timeout(WITHIN_S),
+        connect(wire.rpc_address, auth_key=KEY, deadlines=Deadlines(reply_s=WITHIN_S)) as agent,
+    ):
         return {row.name: row for row in await agent.members()}
 
 
@@ -107,23 +128,26 @@ async def test_each_of_several_nodes_has_its_own_result(wire: Wire) -> None:
 @pytest.mark.parametrize(
     ("handler", "why"),
     [
-        (None, "web1 received the query but did not respond within 5 s: its agent has no handler for rosterd-state"),
+        (None, "web1 received the query but did not respond within 60 s: its agent has no handler for rosterd-state"),
         (
             Handler.FAILS,
-            "web1 received the query but did not respond within 5 s: its agent has no handler for rosterd-state",
+            "web1 received the query but did not respond within 60 s: its agent has no handler for rosterd-state",
         ),
-        (Handler.LIES, "web1 says that it is done, but its tag `state` is not seen here within 5 s"),
+        (Handler.LIES, "web1 says that it is done, but its tag `state` is not seen here within 60 s"),
         (Handler.REFUSES, "web1 refused: [Errno 2] No such file or directory: '/no/such/file'"),
     ],
 )
 async def test_result_of_a_node_that_does_not_follow_has_the_reason(
-    wire: Wire, handler: Handler | None, why: str
+    wire: Wire, received: list[Message], handler: Handler | None, why: str
 ) -> None:
     """The handler is missing, fails, does not set the tag, or answers with an error."""
     await add(wire, "web1", handler)
-    (outcome,) = await set_state(
-        wire, AdminState.DRAIN, "web1", patience=PATIENCE if handler is Handler.REFUSES else IN_VAIN
-    )
+    setting = asyncio.create_task(set_state(wire, AdminState.DRAIN, "web1", patience=IN_VAIN))
+    if handler is not Handler.REFUSES:
+        last = QueryAnswer if handler is Handler.LIES else QueryAck
+        await until(lambda: any(isinstance(message, last) for message in received))
+        skip(IN_VAIN.nodes_s - 5.0)  # the rest is for a message that must not come
+    (outcome,) = await setting
     assert isinstance(outcome, NotShown)
     assert outcome.why.startswith(why)
 
@@ -182,24 +206,29 @@ async def test_agent_that_hangs_is_an_error_at_the_deadline(wire: Wire) -> None:
 
 
 @pytest.mark.parametrize("hangs", [True, False])
-async def test_results_before_the_loss_of_the_agent_are_returned(wire: Wire, *, hangs: bool) -> None:
+async def test_results_before_the_loss_of_the_agent_are_returned(
+    wire: Wire, received: list[Message], *, hangs: bool
+) -> None:
     """The result of a node without an answer has the reason why its state is unknown."""
     await add(wire, "web1", Handler.SETS)
     await add(wire, "web2", Handler.FAILS)
-    setting = asyncio.create_task(set_state(wire, AdminState.DRAIN, "web1", "web2", patience=HASTY))
-    async with asyncio.timeout(WITHIN_S):
-        while (await rows(wire))["web1"].raw_tags.get(b"state") != b"drain":  # noqa: ASYNC110  no event announces it
-            await asyncio.sleep(0.02)
-    await asyncio.sleep(0.3)  # several reads of the table
+    setting = asyncio.create_task(set_state(wire, AdminState.DRAIN, "web1", "web2"))
+
+    def has_read_the_tag() -> bool:
+        tables = (message.records for message in received if isinstance(message, Members))
+        return any(row.raw_tags.get(b"state") == b"drain" for table in tables for row in table)
+
+    await until(has_read_the_tag)
     if hangs:
         wire.pause()
     else:
         await wire.kill()
-    drained, open_one = await setting
+    with hurried() if hangs else nullcontext():
+        drained, open_one = await setting
     assert isinstance(drained, Shown)
     assert isinstance(open_one, NotShown)
     assert open_one.why.startswith(f"web2 may have done it or not: Serf agent at {wire.rpc_address[0]}:")
-    assert re.search(r"no response to `members` within 2 s$" if hangs else "(closed|reset)", open_one.why)
+    assert re.search(r"no response to `members` within 20 s$" if hangs else "(closed|reset)", open_one.why)
 
 
 async def test_error_for_an_agent_that_does_not_run_names_the_setting(wire: Wire) -> None:
