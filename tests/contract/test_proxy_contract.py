@@ -22,7 +22,7 @@ from tests.support.haproxy_fake import HAProxyFake, Mood
 WITHIN_S = 60.0
 POLL_S = 0.01
 SOCKET_S = 5.0
-"""The limit of each answer on a socket. HAProxy 2.6 sends none when it executes itself again: the client retries."""
+"""The limit of a question that is repeated. HAProxy 2.6 sends no answer when it executes itself again."""
 
 
 @pytest.fixture(params=KINDS)
@@ -42,10 +42,10 @@ async def fake(tmp_path: Path) -> AsyncIterator[HAProxyFake]:
 
 def master_of(haproxy: Subject, reload_deadline_s: float = WITHIN_S) -> Master:
     """Return a client for the master of `haproxy`, with long deadlines."""
-    return Master(socket_of(haproxy, haproxy.master_socket, SOCKET_S), reload_deadline_s)
+    return Master(socket_of(haproxy, haproxy.master_socket, WITHIN_S), reload_deadline_s)
 
 
-def runtime_of(haproxy: Subject, deadline_s: float = SOCKET_S) -> HAProxySocket:
+def runtime_of(haproxy: Subject, deadline_s: float = WITHIN_S) -> HAProxySocket:
     """Return a client for the runtime socket of `haproxy`."""
     return socket_of(haproxy, haproxy.runtime_socket, deadline_s)
 
@@ -59,7 +59,7 @@ async def proven(haproxy: Subject, proof: ReloadProof) -> Running:
     async with asyncio.timeout(WITHIN_S):
         while True:
             with contextlib.suppress(ProxyUnreachable):
-                running = await observe(runtime_of(haproxy))
+                running = await observe(runtime_of(haproxy, SOCKET_S))
                 if running.pid == proof.worker_pid:
                     return running
             await asyncio.sleep(POLL_S)
@@ -162,7 +162,7 @@ async def test_endless_answer_is_an_error(fake: HAProxyFake) -> None:
     """The reader must not fill the memory."""
     fake.mood = Mood.ENDLESS
     with pytest.raises(ProxyUnreachable, match=f"more than {proxy_socket.MAX_ANSWER} bytes"):
-        await observe(runtime_of(fake, deadline_s=30.0))
+        await observe(runtime_of(fake))
 
 
 @pytest.mark.parametrize("mood", [Mood.CUT_SHORT, Mood.GARBLED])

@@ -16,9 +16,9 @@ from testbed.web_server import WebServer
 CONFIG = """\
 defaults
     mode http
-    timeout connect 5s
-    timeout client 5s
-    timeout server 5s
+    timeout connect 1m
+    timeout client 1m
+    timeout server 1m
     retry-on conn-failure empty-response
 frontend one
     bind {address}:8001

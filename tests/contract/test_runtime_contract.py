@@ -61,18 +61,21 @@ from tests.support.waiting import until
 
 WITHIN_S = 60.0
 
+CHECKED = ("option httpchk HEAD /", "timeout check 1m", "timeout connect 1m", "timeout server 5m")
+"""Lines of a backend whose servers may be slow. Without `timeout check`, a check must pass within its interval."""
+
 
 @pytest.fixture(params=KINDS)
 async def haproxy(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Subject]:
     """A HAProxy with a backend `nodes` without servers."""
-    async with subject(request.param, tmp_path, "option httpchk HEAD /") as found:
+    async with subject(request.param, tmp_path, *CHECKED) as found:
         yield found
 
 
 @pytest.fixture(params=["simulated", "real"])
 async def checking(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Subject]:
     """A HAProxy that checks the health of its servers."""
-    async with subject(request.param, tmp_path, "option httpchk HEAD /") as found:
+    async with subject(request.param, tmp_path, *CHECKED) as found:
         yield found
 
 
@@ -82,14 +85,14 @@ async def failing(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterat
     if request.param == "simulated":
         yield simulated(tmp_path, {"web": "L4CON"})
         return
-    async with subject(request.param, tmp_path, "option httpchk HEAD /") as found:
+    async with subject(request.param, tmp_path, *CHECKED) as found:
         yield found
 
 
 @pytest.fixture
 def real(tmp_path: Path) -> Iterator[HAProxyProcess]:
     """A real HAProxy with a backend `nodes` without servers."""
-    with running_haproxy(tmp_path, "option httpchk HEAD /") as process:
+    with running_haproxy(tmp_path, *CHECKED) as process:
         yield process
 
 
@@ -242,11 +245,14 @@ async def test_invalid_or_missing_answer_to_actions_is_an_error(tmp_path: Path, 
     fake.config.write_text(fake.text("first"), encoding="utf-8")
     await fake.start()
     fake.mood = mood
-    with pytest.raises(ProxyError):
-        await carry_out(
-            HAProxySocket(fake.runtime_socket, deadline_s=0.2), [AddServer("nodes", server_at("127.0.0.1", 1), CHECK)]
-        )
-    await fake.stop()
+    try:
+        with pytest.raises(ProxyError):
+            await carry_out(
+                HAProxySocket(fake.runtime_socket, deadline_s=0.2),
+                [AddServer("nodes", server_at("127.0.0.1", 1), CHECK)],
+            )
+    finally:
+        await fake.stop()
 
 
 # --- with health checks -----------------------------------------------------------------------------------------
@@ -347,6 +353,7 @@ async def test_overdue_check_is_run_at_once_when_the_server_is_added_again(
     real.ask(f"add server nodes/web {web.address}:{web.port} id 7 weight 0 check inter 1h")
     real.ask("enable server nodes/web")
     await asyncio.sleep(0.3)  # longer than HAProxy delays a first check
+    real.ask("show info")  # a HAProxy that has stood still meanwhile runs its due tasks
     await results_of(real, EnableChecks("nodes", "web"))
     await asyncio.sleep(0.3)
     found = await server_of(real)
@@ -403,7 +410,7 @@ async def test_server_cannot_be_removed_before_its_last_request_has_ended(real: 
     assert await results_of(real, AddServer("nodes", server_at(web.address, web.port), options)) == [Done()]
     await until_checked(real)
     assert await results_of(real, SetWeight("nodes", "web", 50)) == [Done()]
-    with long_request(real, "/wait/4") as answer:
+    with long_request(real, "/hold") as answer:
         await until(lambda: has_sessions(real))
         out: list[Action] = [
             SetWeight("nodes", "web", 0),
@@ -411,7 +418,12 @@ async def test_server_cannot_be_removed_before_its_last_request_has_ended(real: 
             RemoveServer("nodes", "web"),
         ]
         assert await results_of(real, *out) == [Done(), Done(), Busy()]
-        await asyncio.to_thread(answer.join)
+
+        async def is_answered() -> bool:
+            await asyncio.to_thread(web.release)  # the server may get the request later than HAProxy counts it
+            return not answer.is_alive()
+
+        await until(is_answered)
     await until(lambda: is_removed(real))
     assert await server_of(real) is None
     assert answer.status == "200"
@@ -422,7 +434,7 @@ async def test_cut_ends_the_running_requests(real: HAProxyProcess, web: WebServe
     assert await results_of(real, AddServer("nodes", server_at(web.address, web.port), CHECK)) == [Done()]
     await until_checked(real)
     await results_of(real, SetWeight("nodes", "web", 50))
-    with long_request(real, "/wait/20"):
+    with long_request(real, "/hold"):
         await until(lambda: has_sessions(real))
         await results_of(real, SetState("nodes", "web", AdminState.MAINT), CutSessions("nodes", "web", 1))
         await until(lambda: is_removed(real))
@@ -534,7 +546,7 @@ class TestSameAsInTheFile:
         servers = [await tls_server(certificate) for _ in range(2)]
         address, port = servers[1].sockets[0].getsockname()
         lines = [
-            "option httpchk HEAD /",
+            *CHECKED,
             "default-server check inter 1s",
             f"default-server ssl verify required ca-file {certificate.certificate} verifyhost web.example{sni}",
             "server web {}:{} id 7".format(*servers[0].sockets[0].getsockname()),

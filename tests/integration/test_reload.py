@@ -39,7 +39,7 @@ WITHIN_S = 60.0
 """Long enough for a busy machine."""
 
 SOCKET_S = 5.0
-"""The limit of each answer on a socket. HAProxy 2.6 sends none when it executes itself again: the client retries."""
+"""The limit of a question that may get no answer. HAProxy 2.6 sends none when it executes itself again."""
 
 PAGE = "http-request return status 200 content-type text/plain string"
 
@@ -64,9 +64,11 @@ def installer(haproxy: HAProxyProcess, file: ConfigFile) -> Installer:
     return installer_of(haproxy, file)
 
 
-def installer_of(haproxy: HAProxyProcess, file: ConfigFile, binary: str = BINARY) -> Installer:
+def installer_of(
+    haproxy: HAProxyProcess, file: ConfigFile, binary: str = BINARY, socket_s: float = WITHIN_S
+) -> Installer:
     """Return an installer that checks with `binary`."""
-    master = Master(HAProxySocket(haproxy.master_socket, deadline_s=SOCKET_S), WITHIN_S)
+    master = Master(HAProxySocket(haproxy.master_socket, deadline_s=socket_s), WITHIN_S)
     return Installer(file, Checker(binary, deadline_s=WITHIN_S), master, time.monotonic)
 
 
@@ -201,7 +203,7 @@ async def test_reload_that_ends_haproxy_fails_at_once(
 
 
 async def test_stopped_worker_ends_with_a_master_that_a_reload_ends(
-    haproxy: HAProxyProcess, installer: Installer
+    haproxy: HAProxyProcess, file: ConfigFile, installer: Installer
 ) -> None:
     """Up to 3.0 the master would wait for the worker without end, which has the listeners and answers no client.
 
@@ -212,8 +214,8 @@ async def test_stopped_worker_ends_with_a_master_that_a_reload_ends(
     (worker,) = (await applier_master(haproxy).processes()).workers
     freeze(worker.pid)
     try:
-        with pytest.raises(ReloadFailed):
-            await installer.reload(deadly(haproxy), 99)
+        with pytest.raises(ReloadFailed):  # it waits in vain for an answer of the stopped worker
+            await installer_of(haproxy, file, socket_s=SOCKET_S).reload(deadly(haproxy), 99)
         if not survives:
             await until(lambda: haproxy.has_ended() or not is_stopped(worker.pid))
     finally:
@@ -247,7 +249,7 @@ async def test_error_of_a_failed_reload_without_a_reason_names_the_log_of_the_su
     """HAProxy 2.6 returns no reason."""
     elsewhere = tmp_path / "supervisor.log"
     elsewhere.write_text("[ALERT]    (7) : an older one\n", encoding="utf-8")
-    master = Master(HAProxySocket(haproxy.master_socket, deadline_s=SOCKET_S), WITHIN_S, elsewhere)
+    master = Master(HAProxySocket(haproxy.master_socket, deadline_s=WITHIN_S), WITHIN_S, elsewhere)
     installer = Installer(file, Checker(BINARY, deadline_s=WITHIN_S), master, time.monotonic)
     with pytest.raises(ReloadFailed) as failed:
         await installer.reload(haproxy.text("third", "frontend more", unbindable(haproxy)), 99)
@@ -534,7 +536,7 @@ async def test_program_with_endless_output_is_killed_at_the_deadline(tmp_path: P
 
 def applier_master(haproxy: HAProxyProcess) -> Master:
     """Return the master of `haproxy`."""
-    return Master(HAProxySocket(haproxy.master_socket, deadline_s=SOCKET_S), reload_deadline_s=WITHIN_S)
+    return Master(HAProxySocket(haproxy.master_socket, deadline_s=WITHIN_S), reload_deadline_s=WITHIN_S)
 
 
 def script(path: Path, body: str) -> str:
