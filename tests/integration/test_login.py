@@ -14,7 +14,13 @@ from tests.support.rendering import extending
 from tests.support.rules import Edge, credentials, response_on, served_by
 
 FORGED = "Remote-User: eve", "remote_user: eve", "Remote.Groups: eve"
-LOGIN = {"service": "auth", "path": "/verify?group=a", "headers": ["Remote-User", "Remote-Groups"], "prefix": "/sso"}
+LOGIN = {
+    "service": "auth",
+    "path": "/verify?group=a",
+    "headers": ["Remote-User", "Remote-Groups"],
+    "prefix": "/sso",
+    "timeout_s": 60,
+}
 CACHING = """
     http-request set-var(txn.line_0) req.fhdr(line-0)
     http-request set-var(txn.line_1) req.fhdr(line-1)
@@ -53,7 +59,7 @@ def edge(tmp_path_factory, web, auth):
         served_by(auth, name="auth", hosts=["auth.test"], retry_on="none"),
         template=extending(backend=CACHING),
         sections={"rules": {"sso": sso}, "declared": [{"hosts": ["*.apps.test"]}]},
-        last_server_grace_s=5,
+        last_server_grace_s=25,
         maxconn=20,
     )
     yield made
@@ -144,7 +150,7 @@ def test_body_is_kept_from_the_auth_server(edge, auth):
 
 @pytest.mark.parametrize("session", ["broken", "dies", "hangs"])
 def test_failure_of_the_auth_server_refuses_the_request(edge, auth, session):
-    response = edge.get("/", "hasty.test", f"Cookie: session={session}")
+    response = edge.get("/", "hasty.test" if session == "hangs" else "a.test", f"Cookie: session={session}")
 
     assert (response.status, response.server) == (503, None)
     assert sum(headers["Cookie"] == "session=hangs" for _, headers in auth.questions) <= 1

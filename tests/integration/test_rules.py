@@ -211,15 +211,17 @@ def test_no_cache_keeps_an_error_of_haproxy(edge, webs):
         return response.status, [response.headers[name] for name in headers]
 
     headers = {"Cache-Control": "max-age=9999", "CDN-Cache-Control": "max-age=9999", "Expires": "never"}
-    keys = {"response_headers": headers, "server_timeout_s": 0.5}
+    keys = {"response_headers": headers}
+    hasty = served_by(webs[0], name="hasty", hosts=["hasty.test"], server_timeout_s=0.5, **keys)
     denies = extending(frontend="    http-request deny deny_status 410 if { path /gone }")
-    edge.start(served_by(webs[0], name="app", **keys), template=denies, last_server_grace_s=0.1)
+    edge.start(served_by(webs[0], name="app", **keys), hasty, template=denies, last_server_grace_s=0.1)
     never = ["no-store", None, None]
     webs[0].fail_some()
     of_server = [caching() for _ in range(3)]
     webs[0].fail_none()
     assert sorted(of_server) == [(status, [*headers.values()]) for status in (200, 200, 500)]
-    assert [caching(path) for path in ("/die", "/wait/2", "/gone")] == [(502, never), (504, never), (410, never)]
+    assert [caching(path) for path in ("/die", "/gone")] == [(502, never), (410, never)]
+    assert caching("/hold", "hasty.test") == (504, never)
     edge.haproxy.ask(f"set server app/{webs[0].address}:{webs[0].port} state maint")
     assert caching() == (503, never)
 
