@@ -7,6 +7,7 @@ import os
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 from testbed.balancer import Balancer
@@ -44,5 +45,7 @@ def test_graceful_stop_of_haproxy_causes_no_reload(tmp_path: Path) -> None:
 def status_of(balancer: Balancer, path: str) -> int:
     """Send a request through HAProxy and return the status of the answer."""
     connection = http.client.HTTPConnection(balancer.haproxy.address, balancer.haproxy.port, timeout=120)
-    connection.request("GET", path, headers={"Connection": "close"})
-    return connection.getresponse().status
+    with closing(connection):
+        connection.request("GET", path, headers={"Connection": "close"})
+        with connection.getresponse() as response:
+            return response.status

@@ -6,7 +6,7 @@ import asyncio
 import http.client
 import time
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from contextlib import asynccontextmanager, closing, contextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -74,6 +74,14 @@ async def response_to(address: str, port: int, question: bytes) -> bytes:
                 return await reader.read()
             except ConnectionError:
                 return b""
+
+
+def closed_by(
+    stack: AsyncExitStack, streams: tuple[asyncio.StreamReader, asyncio.StreamWriter]
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Return a connection that is closed with the stack, also if the test fails."""
+    stack.callback(streams[1].close)
+    return streams
 
 
 async def logged(lines: Sequence[Mapping[str, Any]], event: str) -> None:
@@ -159,35 +167,29 @@ async def test_client_that_closes_its_half_of_the_connection_gets_its_answer(tmp
 async def test_clients_that_send_nothing_do_not_block_others(tmp_path: Path) -> None:
     """At the maximum number of connections, the oldest client that has sent nothing is closed."""
     with running(tmp_path) as haproxy:
-        async with relaying(haproxy, RelayLimits(max_connections=4)) as port:
-            silent = [await asyncio.open_connection(haproxy.address, port) for _ in range(12)]
+        async with relaying(haproxy, RelayLimits(max_connections=4)) as port, AsyncExitStack() as stack:
+            silent = [closed_by(stack, await asyncio.open_connection(haproxy.address, port)) for _ in range(12)]
             assert b"Process_num" in await response_to(haproxy.address, port, b"show info\n")
             async with asyncio.timeout(WITHIN_S):
                 with suppress(ConnectionError):
                     assert await silent[0][0].read() == b""
-            for _, writer in silent:
-                writer.close()
 
 
 async def test_clients_that_are_idle_after_a_command_do_not_block_others(tmp_path: Path) -> None:
     """HAProxy accepts ten connections to its socket: without a free one, the daemon could not add a server."""
     with running(tmp_path) as haproxy:
-        async with relaying(haproxy) as port:
-            visitors = []
+        async with relaying(haproxy) as port, AsyncExitStack() as stack:
             for _ in range(12):
-                reader, writer = await asyncio.open_connection(haproxy.address, port)
-                visitors.append(writer)
+                reader, writer = closed_by(stack, await asyncio.open_connection(haproxy.address, port))
                 writer.write(b"prompt\n")
                 async with asyncio.timeout(WITHIN_S):
                     assert await reader.readuntil(b"> ")
             assert b"Process_num" in await response_to(haproxy.address, port, b"show info\n")
-            direct = [await asyncio.open_unix_connection(haproxy.runtime_socket) for _ in range(4)]
+            direct = [closed_by(stack, await asyncio.open_unix_connection(haproxy.runtime_socket)) for _ in range(4)]
             for reader, writer in direct:
                 writer.write(b"prompt\n")
                 async with asyncio.timeout(WITHIN_S):
                     assert await reader.readuntil(b"> ")
-            for writer in (*visitors, *(writer for _, writer in direct)):
-                writer.close()
 
 
 async def test_client_that_sends_no_first_line_is_closed_at_the_deadline(tmp_path: Path) -> None:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import os
 import re
+import select
 import signal
 import socket
 import subprocess
 import sys
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
+from http.client import HTTPConnection
 from typing import TYPE_CHECKING
 
 from demo.local.cluster import HOME
@@ -62,10 +64,9 @@ def listens(address: str, port: int) -> bool:
 async def ask(address: str, port: int, request: bytes) -> bytes:
     """Send a raw request and read the first piece of the answer."""
     reader, writer = await asyncio.open_connection(address, port)
-    writer.write(request)
-    answer = await reader.readuntil(b"\r\n\r\n")
-    writer.close()
-    return answer
+    with closing(writer):
+        writer.write(request)
+        return await reader.readuntil(b"\r\n\r\n")
 
 
 async def test_sigterm_finishes_running_requests_and_exits_0() -> None:
@@ -78,13 +79,16 @@ async def test_sigterm_finishes_running_requests_and_exits_0() -> None:
             body
         )
         assert b"200 OK" in await ask(address, port, head + body)
-        slow = asyncio.create_task(get(address, port, "/", TIMEOUT_S))
-        await asyncio.sleep(1.0)  # the app has the request
-        process.send_signal(signal.SIGTERM)
+        with closing(HTTPConnection(address, port, timeout=TIMEOUT_S)) as slow:
+            slow.request("GET", "/")
+            # The app reads that request before it answers a later one.
+            assert b"200 OK" in await ask(address, port, b"HEAD / HTTP/1.1\r\nhost: x\r\n\r\n")
+            process.send_signal(signal.SIGTERM)
 
-        await ask_until(lambda: not listens(address, port), TIMEOUT_S, "the app to stop listening")
-        assert not slow.done()
-        answer = await slow
+            await ask_until(lambda: not listens(address, port), TIMEOUT_S, "the app to stop listening")
+            assert select.select([slow.sock], [], [], 0)[0] == []
+            answer = slow.getresponse()
+            assert answer.read().rstrip().endswith(b"}")
         await ask_until(lambda: process.poll() is not None, TIMEOUT_S, "the app to end")
 
     assert (answer.status, answer.headers["x-backend-ip"]) == (200, address)
