@@ -24,7 +24,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, ClassVar, Self, TypeVar
 
 import psutil
 
@@ -296,6 +296,9 @@ class Balancer:
     agent. With an `island` all run there. `encrypt_key` is the gossip key of all agents.
     """
 
+    suite_settings: ClassVar[Mapping[str, Any]] = {}
+    """What a suite sets for all its balancers; `settings` is merged over it."""
+
     def __init__(
         self,
         directory: Path,
@@ -321,7 +324,7 @@ class Balancer:
         self.daemon = Daemon(directory, (self.address, ADMIN_PORT), prefix)
         self.template = directory / "haproxy.cfg.j2"
         self.template.write_text(OUTLINE, encoding="utf-8")
-        self.settings = _merged(self._own_settings(), settings or {})
+        self.settings = _merged(_merged(self._own_settings(), self.suite_settings), settings or {})
         self.write_settings()
         self._webs: list[WebNode] = []
         self._agents: list[SerfAgent] = []

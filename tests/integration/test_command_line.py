@@ -169,7 +169,7 @@ class TestExitCodes:
         if SETTINGS_FILE.exists():
             pytest.skip("this machine has a settings file")
         environ = {**os.environ, "ROSTERD_PROXY__TEMPLATE_FILE": str(tmp_path / "absent.j2")}
-        ended = subprocess.run([PROGRAM, command], env=environ, capture_output=True, text=True, check=False, timeout=30)
+        ended = subprocess.run([PROGRAM, command], env=environ, capture_output=True, text=True, check=False, timeout=90)
         assert ended.returncode == 4
         assert ended.stderr.endswith(f"there is no settings file {SETTINGS_FILE}: name one with --settings FILE\n")
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 import signal
 import socket
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +14,15 @@ import pytest
 from testbed.balancer import ADMIN_PORT, Balancer, replace, throughout
 from testbed.haproxy_process import BINARY
 from testbed.loopback import free_address
+
+WITH_A_PATIENT_START = """
+import runpy
+from rosterd.reconcile import startup
+
+startup.BEGIN_WITHIN_S = startup.LOG_WITHIN_S = 600.0
+runpy.run_module("rosterd", run_name="__main__")
+"""
+"""A daemon that does not give up on its first server while a test still starts it. No setting has these limits."""
 
 
 @pytest.fixture
@@ -187,6 +197,7 @@ def test_haproxy_starts_with_servers_if_the_agent_still_joins_its_cluster(tmp_pa
     """HAProxy's first answer must come from a web node, and not be 503."""
     address = free_address()
     with Balancer(tmp_path, agent_settings={"retry_join": [address], "retry_interval": "1s"}) as balancer:
+        balancer.daemon.program = (sys.executable, "-c", WITH_A_PATIENT_START)
         balancer.agent.start()
         balancer.daemon.start()
         balancer.daemon.wait_event("config_file.postponed")
