@@ -99,6 +99,7 @@ async def test_page_differs_from_the_whole_only_in_its_servers(session: aiohttp.
     assert page["agent"] == whole["agent"]
 
 
+@pytest.mark.usefixtures("real_clock")
 async def test_event_loop_runs_while_the_first_status_of_many_servers_is_made() -> None:
     """States, digests and rows are made in slices."""
     table = table_of(*(record(f"web-{n}", f"10.1.{n // 250}.{n % 250 + 1}") for n in range(MANY)))

@@ -15,6 +15,7 @@ from rosterd.proxy.own_check import passes
 from rosterd.settings import ProxySettings, ServiceSettings
 from rosterd.settings.schema import effective_service
 from testbed.authority import authority
+from tests.unit.idle_clock import run_in_idle_time
 
 TCP = {"mode": "tcp", "bind": "127.0.0.1:1"}
 PING = {**TCP, "check": {"send": "PING\r\n", "expect": "+PONG"}}
@@ -88,7 +89,7 @@ def test_server_passes_with_an_expected_answer(
     settings: Mapping[str, object],
     expected: bool,  # noqa: FBT001
 ) -> None:
-    assert asyncio.run(check(answer, settings))[0] is expected
+    assert run_in_idle_time(check(answer, settings))[0] is expected
 
 
 @pytest.mark.parametrize(
@@ -100,11 +101,11 @@ def test_server_may_use_tls(tmp_path: Path, answer: bytes, expected: bool) -> No
     bundle.write_bytes(authority().issue("web").bundle)
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain(bundle)
-    assert asyncio.run(check(answer, {}, tls))[0] is expected
+    assert run_in_idle_time(check(answer, {}, tls))[0] is expected
 
 
 def test_request_is_that_of_the_settings() -> None:
     settings = {"check": {"method": "GET", "path": "/ready"}}
-    has_passed, request = asyncio.run(check(b"HTTP/1.0 200 OK\r\n\r\n", settings))
+    has_passed, request = run_in_idle_time(check(b"HTTP/1.0 200 OK\r\n\r\n", settings))
     assert has_passed
     assert request.startswith(b"GET /ready HTTP/1.0\r\n")

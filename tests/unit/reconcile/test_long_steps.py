@@ -25,6 +25,7 @@ from testbed.members import clusters, record
 from tests.simulation.direct_socket import directly
 from tests.support.loop import SETTINGS, Loop, ScriptedRenderer, blueprint, loop_beside_haproxy
 from tests.support.rendering import InProcessRenderer
+from tests.unit.idle_clock import run_in_idle_time
 
 T = TypeVar("T")
 
@@ -79,8 +80,8 @@ async def results_of(replies: Sequence[Sequence[MemberRecord]], steps: LongSteps
 @given(st.lists(clusters, min_size=1, max_size=4))
 @settings(max_examples=10)
 def test_turns_have_the_same_results_with_and_without_threads(replies: list[list[MemberRecord]]) -> None:
-    at_once = asyncio.run(results_of(replies, LongSteps()))
-    assert asyncio.run(results_of(replies, AlwaysApart())) == at_once
+    at_once = run_in_idle_time(results_of(replies, LongSteps()))
+    assert run_in_idle_time(results_of(replies, AlwaysApart())) == at_once
 
 
 async def test_manual_states_are_stored_although_a_thread_changes_them(tmp_path):

@@ -10,11 +10,9 @@ from rosterd.system.event_loop import SLICE_S, in_slices, work_in_background
 
 
 def slow(number: int) -> Iterator[int]:
-    """Yield this number of items, each of which takes half a slice."""
+    """Yield this number of items, each of which takes just over half a slice."""
     for item in range(number):
-        begin = time.monotonic()
-        while time.monotonic() < begin + SLICE_S / 2:
-            pass
+        time.sleep(0.51 * SLICE_S)
         yield item
 
 

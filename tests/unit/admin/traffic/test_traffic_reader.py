@@ -170,10 +170,11 @@ async def test_absent_haproxy_gives_no_figures(tmp_path: Path) -> None:
     assert "cannot be reached: No such file or directory" in reading.error
 
 
+@pytest.mark.usefixtures("real_clock")
 async def test_event_loop_runs_while_a_long_answer_is_parsed(proxy: Proxy) -> None:
     """Ten thousand servers are parsed in slices."""
     proxy.answer = HEAD + "".join(f"nodes,web-{number},0,1,0,0,1,2,L7OK\n" for number in range(10_000)) + "\n"
-    asked = asyncio.create_task(proxy.reader().latest())
+    asked = asyncio.create_task(proxy.reader(deadline_s=60.0).latest())
     turns = 0
     while not asked.done():
         await asyncio.sleep(0)

@@ -25,6 +25,7 @@ from testbed.members import table_of
 from testbed.shipped import SHIPPED_SOURCE
 from tests.support.deciding import web
 from tests.support.rendering import EXTENDS, blueprint_of, compile_template, desired_of, extending, outcome_of
+from tests.unit.idle_clock import run_in_idle_time
 
 VIEW = PolicyInput(served={}, answering={}, health_score=0)
 TLS = {"server_tls": {"name": "app.test"}}
@@ -200,7 +201,9 @@ def test_checks_are_bounded_and_end_with_their_wait(shipped):
             woken.clear()
         return checks.results()
 
-    assert [each.verdict for each in asyncio.run(scenario()).values()] == [Verdict.LEFT_TO_HAPROXY] * (MAX_AT_ONCE + 9)
+    assert [each.verdict for each in run_in_idle_time(scenario()).values()] == [Verdict.LEFT_TO_HAPROXY] * (
+        MAX_AT_ONCE + 9
+    )
     assert max(peak) == MAX_AT_ONCE
 
 
@@ -217,7 +220,7 @@ def test_passed_check_expires(shipped):
         await asyncio.wait_for(woken.wait(), 30)
         return checks
 
-    checks = asyncio.run(scenario())
+    checks = run_in_idle_time(scenario())
     assert {each.verdict for each in checks.results().values()} == {Verdict.PASSED}
     now[0] = 2 * VALID_S
     assert {each.verdict for each in checks.results().values()} == {Verdict.LEFT_TO_HAPROXY}
