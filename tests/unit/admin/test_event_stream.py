@@ -140,9 +140,9 @@ async def test_number_of_streams_is_limited(daemon: Daemon) -> None:
     try:
         for _ in range(MAX_STREAMS):
             reader, writer = await asyncio.open_connection(host, int(port))
+            followers.append(writer)
             writer.write(f"GET /v1/events HTTP/1.1\r\nHost: 127.0.0.1\r\nAccept: {STREAM}\r\n\r\n".encode())
             await reader.readuntil(b"retry: ")
-            followers.append(writer)
         async with daemon.session.get(f"{daemon.base}/v1/events", headers={"Accept": STREAM}) as response:
             assert (response.status, response.headers["Retry-After"]) == (503, "10")
         assert await listed(daemon) == []
@@ -165,18 +165,17 @@ async def test_stopping_daemon_ends_its_streams() -> None:
             assert await response.content.read() == b""
 
 
-async def test_stopping_daemon_does_not_wait_for_a_client_that_reads_nothing() -> None:
+async def test_stopping_daemon_does_not_wait_for_a_client_that_reads_nothing(open_connection) -> None:
     """The data exceeds all buffers, so the client is disconnected after a deadline."""
     history = EventBuffer("ab12")
     port = free_port()
     async with asyncio.timeout(30):
         async with serving(f"127.0.0.1:{port}", insight(lambda: EARLY, history)):
-            reader, writer = await asyncio.open_connection("127.0.0.1", port)
+            reader, writer = await open_connection("127.0.0.1", port)
             writer.write(f"GET /v1/events HTTP/1.1\r\nHost: 127.0.0.1\r\nAccept: {STREAM}\r\n\r\n".encode())
             await reader.readuntil(b"retry: ")
             for _ in range(MANY):
                 history.record(None, "info", {"event": "member.updated", "level": "info", "detail": LONG})
-    writer.close()
 
 
 async def test_stream_is_not_cached(daemon: Daemon) -> None:

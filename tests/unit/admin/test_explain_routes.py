@@ -12,6 +12,7 @@ from testbed.loopback import free_port
 from testbed.members import record, table_of
 from testbed.reports import EARLY
 from tests.support.insight import answering
+from tests.support.waiting import WITHIN_S
 
 
 @pytest.mark.parametrize("name", ["n" * 128, "\\u0007" * 250], ids=["longest valid name", "name of control characters"])
@@ -19,5 +20,5 @@ def test_node_with_a_long_name_is_explained(name: str) -> None:
     raw = name.replace("\\u0007", "\a")
     listen, found = f"127.0.0.1:{free_port()}", replace(EARLY, table=table_of(record(raw)))
     with answering(listen, lambda: found):
-        answer = ask(AdminSettings(listen=listen), f"/v1/explain?node={name}")
+        answer = ask(AdminSettings(listen=listen), f"/v1/explain?node={name}", WITHIN_S)
     assert (answer["node"], answer["name"]) == (name, name)

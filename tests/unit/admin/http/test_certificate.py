@@ -25,7 +25,7 @@ from testbed.loopback import free_port
 from testbed.reports import EARLY, at_work
 from tests.support.certificate import Certificate as Made
 from tests.support.insight import insight, serving
-from tests.support.waiting import until
+from tests.support.waiting import WITHIN_S, until
 
 SMALL = ConnectionLimits(max_connections=3, head_s=30.0, idle_s=30.0)
 
@@ -62,7 +62,7 @@ async def test_commands_require_the_certificate_of_the_settings(admin: AdminSett
     """Another certificate and a daemon without TLS are both refused."""
     other = Made.make(tmp_path, "other", "127.0.0.1")
     async with serving(admin.listen, insight(at_work), access=access(admin)):
-        assert "services" in await asyncio.to_thread(ask, admin, "/v1/status")
+        assert "services" in await asyncio.to_thread(ask, admin, "/v1/status", WITHIN_S)
         with pytest.raises(DaemonUnreachable):
             await asyncio.to_thread(
                 ask, admin.model_copy(update={"tls_certificate_file": other.certificate}), "/v1/status"
@@ -74,26 +74,25 @@ async def test_commands_require_the_certificate_of_the_settings(admin: AdminSett
             await asyncio.to_thread(next, follow(admin, ""))
 
 
-async def test_silent_tls_handshakes_do_not_lock_out_a_new_client(admin: AdminSettings) -> None:
+async def test_silent_tls_handshakes_do_not_lock_out_a_new_client(admin: AdminSettings, open_connection) -> None:
     """Clients that connect and send nothing use up all connections. The oldest one is closed for a new client."""
     host, port = admin.listen.split(":")
     async with serving(admin.listen, insight(lambda: EARLY), SMALL, access(admin)):
-        silent = [await asyncio.open_connection(host, int(port)) for _ in range(2 * SMALL.max_connections)]
-        assert await asyncio.to_thread(ask, admin, "/healthz") == {"alive": True}
+        silent = [await open_connection(host, int(port)) for _ in range(2 * SMALL.max_connections)]
+        assert await asyncio.to_thread(ask, admin, "/healthz", WITHIN_S) == {"alive": True}
         reader, _ = silent[0]
         async with asyncio.timeout(30):
             assert await reader.read() == b""
-        for _, writer in silent:
-            writer.close()
 
 
-async def test_silent_tls_handshake_ends_at_the_deadline_for_a_request_head(admin: AdminSettings) -> None:
+async def test_silent_tls_handshake_ends_at_the_deadline_for_a_request_head(
+    admin: AdminSettings, open_connection
+) -> None:
     host, port = admin.listen.split(":")
     async with serving(admin.listen, insight(lambda: EARLY), replace(SMALL, head_s=0.2), access(admin)):
-        reader, writer = await asyncio.open_connection(host, int(port))
+        reader, _ = await open_connection(host, int(port))
         async with asyncio.timeout(30):
             assert await reader.read() == b""
-        writer.close()
 
 
 async def test_tls_handshakes_of_many_clients_are_spread_over_time(admin: AdminSettings, made: Made) -> None:
@@ -111,15 +110,14 @@ async def test_tls_handshakes_of_many_clients_are_spread_over_time(admin: AdminS
         assert time.monotonic() - began_at >= (clients - 1) * INTERVAL_S
 
 
-async def test_request_without_tls_gets_no_answer(admin: AdminSettings) -> None:
+async def test_request_without_tls_gets_no_answer(admin: AdminSettings, open_connection) -> None:
     """No answer may be readable on the network."""
     host, port = admin.listen.split(":")
     async with serving(admin.listen, insight(lambda: EARLY), access=access(admin)):
-        reader, writer = await asyncio.open_connection(host, int(port))
+        reader, writer = await open_connection(host, int(port))
         writer.write(b"GET /healthz HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
         async with asyncio.timeout(30):
             assert b"alive" not in await reader.read()
-        writer.close()
 
 
 # --- renewal ----------------------------------------------------------------------------------------------------

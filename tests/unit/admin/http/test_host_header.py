@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import closing
 
 import aiohttp
 import pytest
@@ -84,10 +85,10 @@ async def raw(at: str, lines: str) -> tuple[str, str]:
     """Send this request head, and return the status line and the body."""
     host, port = at.split(":")
     reader, writer = await asyncio.open_connection(host, int(port))
-    writer.write(lines.replace("\n", "\r\n").encode())
-    async with asyncio.timeout(30):
-        head, _, body = (await reader.read()).decode().partition("\r\n\r\n")
-    writer.close()
+    with closing(writer):
+        writer.write(lines.replace("\n", "\r\n").encode())
+        async with asyncio.timeout(30):
+            head, _, body = (await reader.read()).decode().partition("\r\n\r\n")
     return head.splitlines()[0], body
 
 
