@@ -25,15 +25,17 @@ def test_run_that_hangs_is_a_failure_and_the_next_one_is_measured(tmp_path):
     started = []
 
     def hang(_bench):
-        with not_counted():
-            started.append(subprocess.Popen(["sleep", str(HANG_S)]))
+        started.append(subprocess.Popen(["sleep", str(HANG_S)]))
+        left_s, grace_s = signal.getitimer(signal.ITIMER_REAL)
+        assert left_s > 0
+        signal.setitimer(signal.ITIMER_REAL, 0.001, grace_s)  # the time is up
         time.sleep(HANG_S)
 
     bench = Bench(tmp_path, quick=True, log=lambda _: None)
-    hanging = Scenario(("join",), ("join",), {"slow": hang}, limit_s=0.5)
+    hanging = Scenario(("join",), ("join",), {"slow": hang}, limit_s=500)
     figures = measured(bench, hanging, "slow")["join"]
     assert is_broken(figures)
-    assert "time limit of 0.5 s" in figures["not_measured"]
+    assert "time limit of 500 s" in figures["not_measured"]
     assert not psutil.pid_exists(started[0].pid)
     started[0].wait()
 

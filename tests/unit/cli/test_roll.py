@@ -28,10 +28,12 @@ NODES = ("web1", "web2", "web3")
 FAILS_FOR_WEB2 = ("sh", "-c", "test {} != web2")
 
 SIGNALLED_TWICE = """
-import os, signal, time
+import os, pathlib, signal, time
+status = pathlib.Path(f"/proc/{os.getppid()}/status")
 for _ in range(2):
     os.kill(os.getppid(), signal.SIGTERM)
-    time.sleep(0.2)
+    while int(status.read_text().split("ShdPnd:")[1].split()[0], 16):  # two pending signals would count as one
+        time.sleep(0.01)
 time.sleep(60)
 """
 
