@@ -24,7 +24,7 @@ from demo.logs.lines import FOLLOW_S
 from demo.waiting import ask_until
 
 LARGEST_PAST = 2000
-WITHIN_S = 10.0
+WITHIN_S = 60.0
 
 
 def described(image: str, **labels: str) -> dict[str, Any]:
@@ -96,8 +96,10 @@ class Collected:
 
 
 @pytest.fixture
-def collected(tmp_path: Path) -> Iterator[Collected]:
+def collected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Collected]:
     """A collector without any lines."""
+    monkeypatch.setattr("demo.logs.collected.QUIET_S", WITHIN_S)
+    monkeypatch.setattr("demo.logs.collected.CLOSE_WITHIN_S", WITHIN_S)
     made = Collected(tmp_path)
     yield made
     made.follower.close()

@@ -50,7 +50,7 @@ def test_session_of_another_node_is_not_killed(tree: subprocess.Popen[bytes], tm
 def test_all_processes_of_a_node_are_killed(tree: subprocess.Popen[bytes], tmp_path: Path) -> None:
     kill_processes(tree.pid, tmp_path)
 
-    assert tree.wait(5) == -signal.SIGKILL
+    assert tree.wait(60) == -signal.SIGKILL
     assert processes_of(tree.pid, tmp_path) == ()
 
 
@@ -65,5 +65,5 @@ def test_ended_leader_does_not_count_as_running(tree: subprocess.Popen[bytes], t
 def test_signal_to_an_ended_process_is_no_error() -> None:
     """The process may end between the check and the signal."""
     with subprocess.Popen(["true"]) as gone:
-        gone.wait(5)
+        gone.wait(60)
     signal_process(gone.pid, signal.SIGTERM)

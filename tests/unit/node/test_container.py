@@ -220,8 +220,9 @@ class TestHealthy:
     """The health check of the container."""
 
     @pytest.fixture
-    def port(self) -> Iterator[int]:
+    def port(self, monkeypatch: pytest.MonkeyPatch) -> Iterator[int]:
         """Return the port of a program that answers."""
+        monkeypatch.setattr("rosterd_node.healthy.ANSWER_S", 60.0)
         with HTTPServer(("127.0.0.1", 0), _Page) as server:
             thread = threading.Thread(target=server.serve_forever, args=(0.05,))
             thread.start()

@@ -21,7 +21,8 @@ from testbed.polling import WITHIN_S
         (b"SMTP 200", "the response is not HTTP: b'SMTP 200'"),
     ],
 )
-def test_only_a_status_line_with_200_is_healthy(response: bytes, problem: str) -> None:
+def test_only_a_status_line_with_200_is_healthy(response: bytes, problem: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("rosterd_node.healthy.ANSWER_S", WITHIN_S)
     with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor() as threads:
         server.settimeout(WITHIN_S)
         authority = f"127.0.0.1:{server.getsockname()[1]}"

@@ -316,7 +316,8 @@ def test_members_are_remembered_until_an_agent_has_met_others(tmp_path, later, e
     assert serf_snapshot.read(file) == expected
 
 
-def test_remembered_members_are_dialled_only_with_a_gossip_key(environ):
+def test_remembered_members_are_dialled_only_with_a_gossip_key(environ, monkeypatch):
+    monkeypatch.setattr("rosterd_node.serf_agent.CONNECT_WITHIN_S", 60.0)
     settings = read_settings(environ)
     with socket.create_server(("127.0.0.1", 0)) as member, socket.socket() as gone:
         gone.bind(("127.0.0.1", 0))

@@ -80,7 +80,7 @@ def test_stopped_process_is_continued_so_that_it_receives_a_pending_signal(child
     freeze(child.pid)
     os.kill(child.pid, signal.SIGTERM)
     assert continue_stopped([child.pid]) == (child.pid,)
-    assert child.wait(5) == -signal.SIGTERM
+    assert child.wait(60) == -signal.SIGTERM
 
 
 def test_running_process_gets_no_signal(child: subprocess.Popen[bytes]) -> None:

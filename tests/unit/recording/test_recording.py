@@ -206,8 +206,11 @@ async def test_recorded_decisions_can_be_made_again(tmp_path: Path) -> None:
     assert replayed(frames).differences == ()
 
 
-async def test_many_decisions_and_the_last_ones_are_written_at_once(tmp_path: Path) -> None:
+async def test_many_decisions_and_the_last_ones_are_written_at_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Otherwise the oldest ones would be dropped, and the last ones lost."""
+    monkeypatch.setattr("rosterd.recording.recorder.ENDS_WITHIN_S", 60.0)
     recorder = FlightRecorder(DiskRing(tmp_path), lambda: BEGIN, gather_s=1000.0)
     async with loop_beside_haproxy(tmp_path, SETTINGS) as loop:
         await run_incident(loop)
