@@ -66,7 +66,7 @@ class Ledger(Checkout):
         return [name for name in ("db", "postgres") if containers(self._host, self._name, name)]
 
     def commit_rows(self, database: str) -> None:
-        self._sql(
+        self.sql(
             database, f"CREATE TABLE IF NOT EXISTS rows (); INSERT INTO rows SELECT FROM generate_series(1, {ROWS})"
         )
         self.committed += ROWS
@@ -79,11 +79,11 @@ class Ledger(Checkout):
         assert (
             self._host.docker("inspect", "--format={{.HostConfig.RestartPolicy.Name}}", container).strip() == "always"
         )
-        found = int(self._sql(database, "SELECT count(*) FROM rows"))
+        found = int(self.sql(database, "SELECT count(*) FROM rows"))
         print(f"{database} has {found} of {self.committed} committed rows")  # noqa: T201
         assert found == self.committed
 
-    def _sql(self, database: str, statement: str) -> str:
+    def sql(self, database: str, statement: str) -> str:
         def ready() -> list[str]:
             running = containers(self._host, self._name, database)
             return [name for name in running if not self._host.attempt(f"docker exec {name} {_IS_READY}").returncode]

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
@@ -43,7 +44,16 @@ def test_neither_docker_nor_a_restart_starts_a_second_postgres(host, laptop):
 
     until(lambda: not host.attempt("docker exec rosterd-balancer rosterd status").returncode, "rosterd", 120, every_s=1)
     host.docker("start", "restarted-postgres-1")
-    assert "restarted-db-1 and restarted-postgres-1" in ledger.run("status", 1)
+    ledger.sql("postgres", "SELECT 1")
+    status = ledger.run("status", 1)
+    assert "restarted-db-1 and restarted-postgres-1" in status
+
+    for advice in re.findall(r"`(docker [^`]+)`", status):
+        ledger.paste(advice)
+    ledger.commit_rows("db")
+    host.docker("kill", "restarted-db-1")  # a Postgres that has lost its lock file ends so within a minute
+    host.docker("start", "restarted-db-1")
+    ledger.require_all_rows_in("db")
     ledger.run("down --volumes --yes --confirm restarted")
 
 

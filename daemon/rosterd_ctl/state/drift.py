@@ -128,9 +128,12 @@ def _second_writers(host: HostState, history: History, rivals: Rivals) -> Iterat
         for rival in rivals.running_beside(container):
             if rival.container.id not in named:
                 stop = docker_on(host.url, "stop", rival.container.name)
+                # A Postgres that goes on running restarts from the other one's last checkpoint, and loses later rows.
+                restart = docker_on(host.url, "restart", container.name)
                 yield (
                     f"{container.name} and {rival.container.name} on {host.name} both write {rival.source}, "
-                    f"which can destroy its data: stop one of them now, as with {stop}"
+                    f"which can destroy its data: stop one of them now, restart the other, and check the data. "
+                    f"To keep {container.name}, run {stop} and then {restart}"
                 )
 
 

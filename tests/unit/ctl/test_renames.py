@@ -85,6 +85,7 @@ def test_status_names_two_writers_that_something_else_has_started(undone):
     undone.web1.docker.start("shop-db-1")
     problem = ends(check(undone), 1, "shop-db-1 and shop-postgres-1 on web1 both write shop_db")
     assert stop_as_advised(undone, problem) == ["shop-postgres-1"]
+    assert "`docker --context web1 restart shop-db-1`" in problem.output
 
 
 def test_corrected_release_goes_on_with_the_new_name_and_does_not_offer_the_old_one(undone):
