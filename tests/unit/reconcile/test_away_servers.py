@@ -191,7 +191,6 @@ async def test_state_is_found_if_the_leave_arrives_while_a_pass_renders(tmp_path
         assert (fleet.state(), fleet.balancer.served_names) == (MAINT, {"web-2", "web-3"})
 
 
-
 @pytest.mark.parametrize("how", ["left", "failed", "reaped"])
 @pytest.mark.parametrize(("answers", "held_s"), [(True, LONGEST), (False, HOLD)])
 async def test_enabled_server_is_held_like_that_of_a_failed_member(fleet, how, answers, held_s):
