@@ -195,7 +195,15 @@ def build_old_workers(proxy: ProxySettings, loop: ControlLoop, metrics: Metrics)
         worker=lambda: loop.haproxy.running.pid if loop.haproxy.running else None,
         metrics=metrics,
         clock=time.monotonic,
-        gone=partial(members_past_deadline, loop.membership, loop.haproxy, loop.manual, loop.rollout, time.monotonic),
+        gone=partial(
+            members_past_deadline,
+            loop.membership,
+            loop.haproxy,
+            loop.decisions,
+            loop.manual,
+            loop.rollout,
+            time.monotonic,
+        ),
     )
 
 

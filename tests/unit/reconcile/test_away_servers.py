@@ -18,7 +18,7 @@ from rosterd.model import AdminState, Server
 from rosterd.policy import decide
 from rosterd.policy.away import MAX_AWAY_SERVERS, away_lines
 from rosterd.policy.candidates import Ports
-from rosterd.reconcile.apply.old_workers import gone_members
+from rosterd.reconcile.apply.old_workers import gone_members, members_past_deadline
 from rosterd.reconcile.decide.inert_lines import inert_lines
 from rosterd.reconcile.manual.away import KEEP_S
 from rosterd.reconcile.manual.states import Lasting
@@ -144,6 +144,24 @@ async def test_old_workers_close_the_sessions_of_an_away_server(fleet):
     report = fleet.report
     assert gone_members(report.table.entries.values(), report.running, report.now) == set()
     assert gone_members(report.table.entries.values(), report.running, report.now, report.away) == {"web-1"}
+
+
+@pytest.mark.parametrize("step", ["leave", "forget"])
+async def test_time_in_old_workers_begins_when_a_member_stops_serving(fleet, step):
+    parts = fleet.parts
+    drain_s = parts.rollout.last_good_or_candidate.settings.proxy.drain_timeout_s
+    states = parts.membership, parts.haproxy, parts.decisions, parts.manual, parts.rollout
+    past_deadline = partial(members_past_deadline, *states, lambda: fleet.balancer.loop.now)
+    if step == "leave":
+        await fleet.gossip(0.0, status="left")
+    else:
+        await fleet.gossip(2 * drain_s, status="failed")
+        assert "web-1" in serving(fleet.balancer)
+        fleet.balancer.forget("web-1")
+    await fleet.wait(drain_s - 1)
+    assert (fleet.state(), past_deadline()) == (None, set())
+    await fleet.wait(2)
+    assert past_deadline() == {"web-1"}
 
 
 async def test_hour_begins_with_a_state_that_comes_after_the_failure(fleet):

@@ -20,6 +20,7 @@ from rosterd.proxy.reload import Master
 from rosterd.proxy.runtime_api.master import SHOW_SESSIONS, Session, by_master, sessions_in
 from rosterd.proxy.runtime_api.stats import SHOW_SERVICES, figures_in
 from rosterd.reconcile.manual.states import ManualStates
+from rosterd.reconcile.state.decisions import Decisions
 from rosterd.reconcile.state.haproxy import HAProxyState
 from rosterd.reconcile.state.membership import Membership
 from rosterd.system.event_loop import pause
@@ -48,13 +49,16 @@ def gone_members(
 def members_past_deadline(
     membership: Membership,
     haproxy: HAProxyState,
+    decisions: Decisions,
     manual: ManualStates,
     rollout: EditRollout,
     clock: Callable[[], float],
 ) -> frozenset[str]:
     """Return the members whose time to finish their requests is over."""
     before = clock() - rollout.last_good_or_candidate.settings.proxy.drain_timeout_s
-    return gone_members(membership.table.entries.values(), haproxy.running, before, manual.away)
+    gone = gone_members(membership.table.entries.values(), haproxy.running, before, manual.away)
+    # A failed member serves during its hold, so its time begins only when that ends.
+    return gone - {name for name, at in decisions.dropped_at.items() if at > before}
 
 
 class OldWorkers:

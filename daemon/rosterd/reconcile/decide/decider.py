@@ -35,7 +35,7 @@ from rosterd.reconcile.decide.rendering import Rendering
 from rosterd.reconcile.journal.decision_events import log_check_intervals, log_decision, log_stray_states
 from rosterd.reconcile.manual.states import ManualStates
 from rosterd.reconcile.state.agent import AgentState
-from rosterd.reconcile.state.decisions import Decisions
+from rosterd.reconcile.state.decisions import Decisions, dropped_members
 from rosterd.reconcile.state.haproxy import HAProxyState
 from rosterd.reconcile.state.membership import Membership
 from rosterd.reconcile.state.outcome import Goal, Outcome, next_decision
@@ -174,12 +174,21 @@ class Decider:
         log_stray_states(decisions.decision, decision, outcome.table)
         self._guard.on_new_decision(outcome)
         self._manual.on_new_decision(outcome, self._clock())
+        self._record_dropped_members(outcome)
         decisions.decision = decision
         decisions.served = decision.lines
         revision = outcome.revision
         max_checks_per_s = revision.settings.proxy.max_checks_per_s
         log_check_intervals(decisions.paced_backends, outcome.desired.backends, revision.services, max_checks_per_s)
         decisions.paced_backends = outcome.desired.backends
+
+    def _record_dropped_members(self, outcome: Outcome) -> None:
+        decisions = self._decisions
+        if dropped := dropped_members(decisions.served, outcome.decision.lines):
+            now = self._clock()
+            before = now - outcome.revision.settings.proxy.drain_timeout_s
+            recent = {name: at for name, at in decisions.dropped_at.items() if at > before}
+            decisions.dropped_at = recent | dict.fromkeys(dropped, now)
 
     def _inputs(self, revision: ConfigRevision, now: float) -> tuple[ConfigRevision, PolicyInput]:
         """Return the revision as it applies now, and the policy's input besides the members."""

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from rosterd.model import Backend, ParsedConfig
+from rosterd.model import Backend, ParsedConfig, member_of
 from rosterd.model.fingerprint import Generation
+from rosterd.model.layered import changed_keys
 from rosterd.policy import Decision, ServersByBackend
 from rosterd.reconcile.state.outcome import Outcome
 
@@ -25,6 +26,8 @@ class Decisions:
     """The newest decision by the last good revision."""
     served: ServersByBackend = field(default_factory=dict)
     """The server lines that the next decision builds on; at the start, those that HAProxy runs."""
+    dropped_at: Mapping[str, float] = field(default_factory=dict)
+    """When each member has lost a server of `served`, for at least as long as it may finish its requests."""
     paced_backends: tuple[Backend, ...] = ()
     """The backends as last rendered, for the factors of their check intervals; at the start, those of the file."""
     has_inherited: bool = False
@@ -44,3 +47,13 @@ class Decisions:
         """The factors of the services whose check intervals are longer than configured."""
         backends = self.paced_backends
         return {each.service: each.check_interval_factor for each in backends if each.check_interval_factor > 1}
+
+
+def dropped_members(before: ServersByBackend, after: ServersByBackend) -> set[str]:
+    """Return the members of the servers that only `before` has."""
+    dropped: set[str] = set()
+    for service in changed_keys(before, after):
+        staying = after.get(service, {})
+        changed = changed_keys(before.get(service, {}), staying)
+        dropped.update(member_of(name) for name in changed if name not in staying)
+    return dropped
