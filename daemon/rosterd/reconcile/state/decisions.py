@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from rosterd.model import Backend, ParsedConfig, member_of
+from rosterd.model import Backend, ParsedConfig, members_of
 from rosterd.model.fingerprint import Generation
 from rosterd.model.layered import changed_keys
 from rosterd.policy import Decision, ServersByBackend
@@ -52,8 +52,6 @@ class Decisions:
 def dropped_members(before: ServersByBackend, after: ServersByBackend) -> set[str]:
     """Return the members of the servers that only `before` has."""
     dropped: set[str] = set()
-    for service in changed_keys(before, after):
-        staying = after.get(service, {})
-        changed = changed_keys(before.get(service, {}), staying)
-        dropped.update(member_of(name) for name in changed if name not in staying)
+    for service in changed_keys(before, after) & before.keys():
+        dropped |= members_of(before[service].keys() - after.get(service, {}).keys())
     return dropped
