@@ -32,8 +32,12 @@ class Application:
             self._listeners = [await asyncio.start_server(each, self.address, port) for port, each in handlers.items()]
 
     async def crash(self):
-        while self._listeners:
-            self._listeners.pop().close()
+        listeners, self._listeners = self._listeners, []
+        for listener in listeners:
+            asyncio.get_running_loop().remove_reader(listener.sockets[0].fileno())
+        await asyncio.sleep(0)  # asyncio leaks a connection whose listener closes in the turn after the accept
+        for listener in listeners:
+            listener.close()
         for writer in self._connections.values():
             writer.transport.abort()
         await asyncio.gather(*self._connections)
