@@ -141,7 +141,7 @@ def changed_keys(before: Mapping[K, object], after: Mapping[K, object]) -> froze
     old = plain(before)
     new = plain(after)
     changed = set(compress(new, map(is_not, map(old.get, new, repeat(_ABSENT)), new.values())))  # no loop of Python
-    if len(old) + sum(1 for key in changed if key not in old) > len(new):
+    if len(old) + len(changed.difference(old)) > len(new):
         changed |= old.keys() - new.keys()
     return frozenset(changed)
 

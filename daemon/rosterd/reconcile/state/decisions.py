@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from itertools import filterfalse
 
 from rosterd.model import Backend, ParsedConfig, members_of
 from rosterd.model.fingerprint import Generation
@@ -53,5 +54,7 @@ def dropped_members(before: ServersByBackend, after: ServersByBackend) -> set[st
     """Return the members of the servers that only `before` has."""
     dropped: set[str] = set()
     for service in changed_keys(before, after) & before.keys():
-        dropped |= members_of(before[service].keys() - after.get(service, {}).keys())
+        staying = after.get(service, {})
+        changed = changed_keys(before[service], staying)
+        dropped |= members_of(filterfalse(staying.__contains__, changed))  # no loop of Python: there may be thousands
     return dropped
