@@ -73,11 +73,12 @@ def test_stopped_server_that_still_counts_as_up_does_not_speak_for_the_old_versi
 
     def is_up(name):
         server = balancer.running().backends["shop"].get(name)
-        return server is not None and server.up and server.checked
+        # Not `checked`: if HAProxy skips the first check, a probe lets the server in, and the next is 600 s away.
+        return server is not None and server.serves and not server.stopping
 
     def restore():
         restored = site.start("1", old, number=1)
-        balancer.until(lambda: is_up(restored.name), "its first check")
+        balancer.until(lambda: is_up(restored.name), "it to be in service")
 
     answer, messages = release(site, lambda: site.start("2", {"GET /": 400}), restore)
     assert (answer.exit_code, answer.aftermath.old_failure) == (1, failure), messages
