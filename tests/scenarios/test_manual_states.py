@@ -75,6 +75,19 @@ def test_member_returns_with_its_manual_state(tmp_path, servers, mode, check):
         balancer.until(lambda: json.loads(stored.read_text())["servers"] == [], "the stored notes to end")
 
 
+def test_maintenance_that_no_poll_has_found_outlasts_a_join_by_reload(tmp_path, servers):
+    loop = LOOP.replace("check inter 200ms", "")  # without a check to wait for, no poll follows a reload
+    with Adopted(tmp_path, loop, apply_mode="reload", observe_interval_s=600.0) as site:
+        balancer = site.balancer
+        site.start()
+        stays, one = site.join(servers[0], "web0"), site.join(servers[1], "web1")
+        balancer.wait_served(stays, one)
+        balancer.haproxy.ask("set server nodes/web1 state maint")
+        two = site.join(servers[2], "web2")
+        balancer.until(lambda: site.state("web1") is AdminState.MAINT, "the maintenance in the new worker")
+        balancer.until(lambda: balancer.answering() == {stays.address, two.address}, "the others to get all requests")
+
+
 def test_local_commands_need_no_handler_on_the_node(tmp_path, servers):
     with Adopted(tmp_path, LOOP) as site:
         balancer = site.balancer

@@ -26,7 +26,7 @@ from rosterd.recording.frames import FrameEncoder, TimedDecision, advanced, inpu
 from rosterd.settings import ServiceSettings
 from rosterd.system.state_writer import StateWriters
 from tests.simulation.laws import serving
-from tests.simulation.manner import DECLARED, RELOADING, TEMPLATE, Manner
+from tests.simulation.manner import DECLARED, OBSERVE_S, RELOADING, TEMPLATE, Manner
 from tests.simulation.world import Node, World, world
 from tests.support.deciding import HOLD, LONGEST, NODES, VIEW, Balancer, web
 from tests.support.loop import blueprint
@@ -258,6 +258,34 @@ async def test_enable_just_before_a_reload_counts(tmp_path):
         await fleet.leave_with("maint")
         await fleet.set("ready", seconds=0.0)
         await fleet.join("web-3", "10.0.0.3")
+        assert serving(fleet.balancer) == {"web-1", "web-2", "web-3"}
+
+
+@pytest.mark.parametrize(("state", "after"), [("maint", MAINT), ("drain", READY)])
+async def test_only_maintenance_from_just_before_a_reload_lasts(tmp_path, state, after):
+    async with fleet_of(tmp_path, RELOADING) as fleet:
+        await fleet.set(state, seconds=0.0)
+        await fleet.join("web-3", "10.0.0.3")
+        assert fleet.state() is after
+        await fleet.set("ready", seconds=0.0)
+        await fleet.join("web-4", "10.0.0.4")
+        assert serving(fleet.balancer) == {"web-1", "web-2", "web-3", "web-4"}
+
+
+async def test_tag_ends_the_maintenance_from_just_before_its_reload(tmp_path):
+    async with fleet_of(tmp_path, RELOADING) as fleet:
+        await fleet.set("maint", seconds=0.0)
+        await fleet.gossip(tags=(("state", "drain"),))
+        await fleet.gossip(tags=())
+        assert serving(fleet.balancer) == {"web-1", "web-2"}
+
+
+async def test_enable_just_after_a_restart_counts_in_reload_mode(tmp_path):
+    async with fleet_of(tmp_path, RELOADING) as fleet:
+        await fleet.set("maint", seconds=0.0)
+        await fleet.join("web-3", "10.0.0.3")
+        fleet.haproxy.restart()
+        await fleet.set("ready", seconds=2 * OBSERVE_S)
         assert serving(fleet.balancer) == {"web-1", "web-2", "web-3"}
 
 
