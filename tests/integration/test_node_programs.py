@@ -228,7 +228,6 @@ def answer(payload: bytes, environ: dict[str, str], *options: str) -> tuple[int,
     ("payload", "change"),
     [
         (b"drain web1\n", "-set=state=drain -delete=drained_by"),
-        (b"drain\n", "-set=state=drain -delete=drained_by"),  # the form of the first release
         (b"maint web1", "-set=state=maint -delete=drained_by"),
         (b"ready web1\n", "-delete=state -delete=drained_by"),
         (b"drain web1/shop\n", "-set=state.shop=drain"),
@@ -282,6 +281,7 @@ def test_payload_with_an_unknown_state_is_refused(payload: bytes, tmp_path: Path
 @pytest.mark.parametrize(
     ("payload", "why"),
     [
+        (b"maint\n", "the payload names no node: write STATE NAME"),
         (b"drain \n", "the payload names no node: write STATE NAME"),
         (b"drain web2\n", "the payload names another node"),
         (b"drain web1\n\n", "the payload names another node"),
