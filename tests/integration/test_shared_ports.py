@@ -1,10 +1,5 @@
 """A service's requests never reach another application, through a reused address or through an edit."""
 
-import pytest
-
-from rosterd.cli.swap import Swap
-from rosterd.errors import SetupRefused
-from rosterd.settings import load
 from testbed.balancer import Balancer
 from testbed.web_server import WebServer
 
@@ -46,24 +41,16 @@ def test_edit_that_would_move_the_servers_of_another_service_is_rejected(tmp_pat
         assert balancer.running_server(green.name, "api").port == 8001
 
 
-def test_tag_with_the_port_of_another_service_is_a_warning_and_refuses_a_swap(tmp_path):
+def test_tag_with_the_port_of_the_second_service_leaves_the_first_at_its_own(tmp_path):
     static, app = {"name": "static", "port": 8080}, {"name": "app", "port": 3000, "hosts": ["app.example"]}
     with Balancer(tmp_path, {"services": [static, app]}) as balancer:
         balancer.start()
         web = balancer.add_web_agent(WebServer.start(port=3000))
-        balancer.wait_served(web)
-        (problem,) = balancer.daemon.status()["problems"]
-        assert (problem["kind"], problem["subject"], problem["severity"]) == ("wrong port", "static", "warning")
-        assert "port.static=8080" in balancer.daemon.command("explain", web.name).stdout
-        settings = load(balancer.daemon.settings_file)
-        swap = Swap(settings.proxy, settings.admin, required=())
-        with pytest.raises(SetupRefused, match=r"port\.static=8080"):
-            swap.require_right_ports()
-
-        balancer.write_settings({"services": [app, static]})
-        advice = balancer.daemon.wait_event("config.candidate_rejected")["error"]
-        assert ("port.static=8080" in advice, "port.static=3000" in advice) == (True, True)
-
-        web.agent.command("tags", "-set", "port.static=8080")
-        balancer.until(lambda: balancer.daemon.server(web.name, "static").get("port") == 8080, "the written port")
-        swap.require_right_ports()
+        files = WebServer.start(web.address, 8080)
+        try:
+            balancer.until(lambda: balancer.answering(1) and balancer.answering(1, "app.example"), "both to answer")
+            assert [balancer.running_server(web.name, each).port for each in ("static", "app")] == [8080, 3000]
+        finally:
+            files.kill()
+        balancer.until(lambda: not balancer.running_server(web.name, "static").up, "only the first to fail")
+        assert balancer.answering(1, "app.example") == {web.address}

@@ -77,7 +77,6 @@ SCENES: dict[str, Json] = {
     "unfinished replacement": {"paused_containers": ["3f2a9c0d1b7e"]},
     "closed check port": {"closed_check_port": "127.0.0.1:80"},
     "same cookie": {"same_cookies": [{"service": "shop", "members": ["web1", "web1-a3f2"], "members_total": 2}]},
-    "wrong port": {"wrong_ports": [{"service": "shop", "members": ["web1"], "members_total": 1, "reason": "a tag"}]},
     "restart needed": {"awaits_restart": ["log.level"]},
     "RPC key": {"awaits_restart": ["serf.auth_key"], "restart_drops_rpc_key": True},
     "stale mount": {"stale_mounts": [{"file": "/etc/haproxy.cfg.j2", "renamed_to": "haproxy.cfg.j2~"}]},

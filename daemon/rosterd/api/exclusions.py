@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from itertools import islice
-from typing import cast
 
 from rosterd.api import schema
 from rosterd.api.announced_address import with_cause
-from rosterd.api.overview import ALL, STRAY, UNMATCHED, WRONG_PORT, Overview
+from rosterd.api.overview import ALL, STRAY, UNMATCHED, Overview
 from rosterd.api.tracked_ranges import with_range_as_cause
-from rosterd.api.wrong_ports import wrong_ports
 from rosterd.model import Member
 from rosterd.policy import Category, Decision
-from rosterd.policy.candidates import Ports
 from rosterd.report import Report
 from rosterd.services.unused_tags import warnings_by_tag
 
@@ -94,23 +91,6 @@ def unused_tags_answer(report: Report) -> list[schema.UnusedTag]:
         {"tag": each.tag, "members": list(names[:MAX_NAMES]), "members_total": len(names), "reason": each.text}
         for each, names in found
     ]
-
-
-def wrong_ports_answer(overview: Overview) -> list[schema.WrongPort]:
-    report = overview.report
-    affected = [each.name for each in report.services if overview.members.get((each.name, WRONG_PORT))]
-    if not affected:
-        return []
-    ports = Ports(report.services)
-    rows: list[schema.WrongPort] = []
-    for service in affected[:MAX_ERRORS]:
-        names = overview.members[service, WRONG_PORT]
-        first = cast("Member", report.table.entries[names[0]].subject)
-        (found,) = (each for each in wrong_ports(first, ports) if each.service.name == service)
-        rows.append(
-            {"service": service, "members": list(names[:MAX_NAMES]), "members_total": len(names), "reason": found.text}
-        )
-    return rows
 
 
 def stray_states_answer(overview: Overview) -> list[schema.StrayState]:

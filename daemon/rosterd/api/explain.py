@@ -24,7 +24,6 @@ from rosterd.api.problems.manual_notes import how_to_end, joint_notes, note_text
 from rosterd.api.silent_nodes import silent_answer, still_serves
 from rosterd.api.tracked_ranges import with_range_as_cause
 from rosterd.api.wording import limit_connections
-from rosterd.api.wrong_ports import wrong_ports
 from rosterd.errors import SettingsError
 from rosterd.hold_reasons import REASONS
 from rosterd.members.flap_damping import DampedMembers
@@ -276,7 +275,7 @@ def _why_no_server(report: Report, decision: Decision, service: ServiceSettings,
 
 
 def _port(report: Report, service: ServiceSettings, member: Member | Quarantined | None) -> Iterator[Stage]:
-    """Yield a note if the member's `port` tag applies to another service, or has that service's port."""
+    """Yield a note if the member's `port` tag applies to another service."""
     if not isinstance(member, Member) or member.port is None:
         return
     ports = Ports(report.services)
@@ -285,9 +284,6 @@ def _port(report: Report, service: ServiceSettings, member: Member | Quarantined
         if member.name in (servers := ports.servers_of(member, service)):  # `_merged` names the ports of a range
             text = f"{servers[member.name]}: {text}"
         yield _passes("port", text, setting="services.port", service=service.name)
-    for wrong in wrong_ports(member, ports):
-        if wrong.service.name == service.name:
-            yield _passes("port", wrong.text, setting="services.port", service=service.name)
 
 
 def _state(service: str, server: Server, member: Member | Quarantined | None) -> Stage:

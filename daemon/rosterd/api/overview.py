@@ -18,7 +18,6 @@ from typing import Any, Final, TypeAlias
 from rosterd.api.same_cookies import CookieIndex, SharedCookies
 from rosterd.api.schema import RuleDifference
 from rosterd.api.wording import shown_state
-from rosterd.api.wrong_ports import wrong_ports
 from rosterd.members.table import BALANCER_ROLE
 from rosterd.model import AdminState, Backend, Entry, Member, Quarantined, RunningServer, Server, Status
 from rosterd.model.layered import changed_keys
@@ -98,8 +97,6 @@ UNTAGGED: Final = "untagged"
 STRAY: Final = "stray"
 """The state of members that are alive and serve, and are drained or in maintenance in a service that does not exist."""
 
-WRONG_PORT: Final = "wrong port"
-"""The further state, in one service, of alive members whose tag `port` leads to the port of another service."""
 
 UNHEALTHY: Final = "unhealthy"
 """The label of servers that are not up, and of those that serve although their member or an operator says otherwise."""
@@ -223,10 +220,7 @@ def _members_by(versions: Iterator[int], services: tuple[ServiceSettings, ...]) 
         other = QUARANTINED if isinstance(subject, Quarantined) else UNMATCHED if is_unmatched else ALL
         if isinstance(subject, Member) and entry.status is Status.ALIVE and found and subject.stray_states(names):
             other = STRAY
-        labels = _member_labels(tuple(service.name for service in found), entry.status.value, other)
-        if found[1:] and isinstance(subject, Member) and entry.status is Status.ALIVE:
-            return labels.union((each.service.name, WRONG_PORT) for each in wrong_ports(subject, ports))
-        return labels
+        return _member_labels(tuple(service.name for service in found), entry.status.value, other)
 
     return NameIndex(labels_of, versions)
 

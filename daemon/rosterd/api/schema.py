@@ -863,19 +863,6 @@ class SameCookie(TypedDict):
     """Number of the members."""
 
 
-class WrongPort(TypedDict):
-    """Members whose tag `port` replaces the port in a service's settings with that of another of their services."""
-
-    service: str
-    """Name of the service."""
-    members: list[str]
-    """Serf names of at most 20 of the members."""
-    members_total: int
-    """Number of the members."""
-    reason: str
-    """The cause and the remedy, for the first of them."""
-
-
 class Routing(TypedDict):
     """Which clients reach a service, and which members serve it."""
 
@@ -1232,8 +1219,6 @@ class Facts(TypedDict):
     """The settings and the template."""
     same_cookies: list[SameCookie]
     """Alive members whose servers have one `cookie` in a backend; at most 20 groups."""
-    wrong_ports: list[WrongPort]
-    """Services whose requests probably go to another service's port; at most 100."""
     closed_check_port: str | None
     """The address and port at which keepalived checks HAProxy, if no `bind` line listens there."""
     awaits_restart: list[str]

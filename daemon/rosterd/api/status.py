@@ -22,7 +22,6 @@ from rosterd.api.exclusions import (
     stray_states_answer,
     unmatched_answer,
     unused_tags_answer,
-    wrong_ports_answer,
 )
 from rosterd.api.manual_notes import notes_answer, still_out_answer
 from rosterd.api.other_backends import other_backends_answer
@@ -588,7 +587,6 @@ def status_frame(
         "restart_drops_rpc_key": report.pending_restart.drops_rpc_key,
         "closed_check_port": _closed_check_port(report),
         "same_cookies": same_cookies_answer(overview.shared_cookies, report.table),
-        "wrong_ports": wrong_ports_answer(overview),
         "paused_containers": list(report.paused_containers),
         "deploys": [_deploy(each) for each in report.deploys],
         "rule_differences": list(overview.rule_differences),

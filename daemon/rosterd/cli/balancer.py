@@ -177,7 +177,6 @@ def _serve(setup: BalancerSetup, text: str, swap: Swap | None, keepalived: str |
     """Take the steps that clients notice. `text` is the rendered configuration."""
     if swap is not None:
         swap.require_servers()
-        swap.require_right_ports()
     setup.start_haproxy(Path(each.path) for each in needs_of(text).socket_files)
     if swap is not None:
         swap.require_health()
@@ -208,7 +207,7 @@ def _swap_or_refusal(request: Request, revision: ConfigRevision, report: Report)
         raise SetupRefused("the new HAProxy would not start, so yours stays: remove the causes that are named above")
     require_way_back(old)
     settings = revision.settings
-    return Swap(settings.proxy, settings.admin, () if request.allows_empty else needing_servers(settings.services))
+    return Swap(settings.proxy, () if request.allows_empty else needing_servers(settings.services))
 
 
 def show(request: Request) -> int:

@@ -1,8 +1,7 @@
 """The conditions of `rosterd init --swap`, which replaces a HAProxy that serves clients with its own file.
 
-Before the swap, the old HAProxy must be able to start again, each service must have a server, and no member's tag may
-give a service the port of another. After it, each service must have a server that passes its check. A refusal undoes
-`init`, and so brings the old HAProxy back.
+Before the swap, the old HAProxy must be able to start again, and each service must have a server. After it, each
+service must have a server that passes its check. A refusal undoes `init`, and so brings the old HAProxy back.
 """
 
 from __future__ import annotations
@@ -13,21 +12,16 @@ import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final
 
 import psutil
 
-from rosterd.admin.client import ask
-from rosterd.api.problems.servers import of_ports
-from rosterd.errors import ProxyError, RosterdError, SetupRefused
+from rosterd.errors import ProxyError, SetupRefused
 from rosterd.model import Running
 from rosterd.model.running import WAIT_SERVER
 from rosterd.proxy.config_text.proxies import Proxy, proxies_in
 from rosterd.proxy.socket import HAProxySocket, observe
-from rosterd.settings import AdminSettings, ProxySettings, ServiceSettings
-
-if TYPE_CHECKING:
-    from rosterd.api import schema
+from rosterd.settings import ProxySettings, ServiceSettings
 
 FIRST_CHECKS_S: Final = 15.0
 """A server whose check has no result after this time counts as healthy, as it does for HAProxy."""
@@ -45,7 +39,6 @@ class Swap:
     """`required` are the services that must have a server."""
 
     proxy: ProxySettings
-    admin: AdminSettings
     required: tuple[str, ...]
 
     def require_servers(self) -> None:
@@ -58,15 +51,6 @@ class Swap:
                     "`rosterd init --prepare`, keep its old `server` lines in the template, or add --allow-empty"
                 )
             time.sleep(POLL_S)
-
-    def require_right_ports(self) -> None:
-        """Raise `SetupRefused` if a service's requests would go to another's port. Health checks may pass there."""
-        try:
-            status = cast("schema.Facts", ask(self.admin, "/v1/status"))
-        except RosterdError as error:
-            raise SetupRefused(f"the members' ports cannot be checked, so your HAProxy stays: {error}") from error
-        if causes := [problem.text for problem in of_ports(status)]:
-            raise SetupRefused("\n".join(("a service would get the wrong port, so your HAProxy stays", *causes)))
 
     def require_health(self) -> None:
         """Wait for the first health checks of the new HAProxy. Raises `SetupRefused` if a service is down."""

@@ -279,7 +279,6 @@ _OF_MEMBERS: Final[Mapping[str, _Rule]] = {
     kinds.REFUSED.word: _of_host,
     kinds.CRASHING.word: _of_host,
     kinds.DECLARATION.word: partial(_of_named_members, "no declaration of {subject} is refused any more"),
-    kinds.WRONG_PORT.word: partial(_of_named_members, "no tag gives {subject} the port of another service any more"),
     kinds.UDP_BLOCKED.word: partial(_of_named_members, "gossip loses no UDP packets any more"),
     kinds.GUARD.word: _guard,
     kinds.GUARD_OVERRIDDEN.word: _guard,

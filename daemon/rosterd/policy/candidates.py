@@ -38,6 +38,7 @@ from rosterd_node.shared.endpoints import HIGHEST_PORT
 # - The tag `port.NAME` is the port in the service NAME.
 # - The tag `port` applies to the first service, in the order of the settings, that the member matches, and to those
 #   with the same `services.port`. So a service that is added at another port never gets the first one's.
+#   But if the tag has the port of another of the member's services, it applies there, and replaces no written port.
 # - Any other service uses its `services.port`.
 #
 # A host forwards only the ports in a container's tags, so the tag `port` of a listed container applies to all services.
@@ -59,10 +60,8 @@ class Ports:
 
     def port_of(self, member: Member, service: ServiceSettings) -> int:
         """Return the port of the member's server in a service that it matches."""
-        for name in (service.name, service.declared_as) if member.service_tags else ():
-            own = member.service_tags.get(name)
-            if own is not None and own.port is not None:
-                return own.port
+        if (own := _own_port(member, service)) is not None:
+            return own
         if member.port is None or self.owner_of_plain(member, service) is not None:
             return service.port
         return member.port
@@ -90,8 +89,29 @@ class Ports:
         """Return the service that the member's `port` tag applies to; None if it applies to this one."""
         if self._have_one_port or member.is_listed:
             return None
-        first = self.matching.services_of(member.tags)[0]
-        return None if first.port == service.port else first
+        matched = self.matching.services_of(member.tags)
+        owner = matched[0]
+        if _has_written_port(owner) or (_has_written_port(service) and service.port == owner.port):
+            owner = next((each for each in matched if _is_at_the_tag(member, each)), owner)
+        return None if owner.port == service.port else owner
+
+
+def _own_port(member: Member, service: ServiceSettings) -> int | None:
+    """Return the value of the tag `port.NAME`."""
+    for name in (service.name, service.declared_as) if member.service_tags else ():
+        own = member.service_tags.get(name)
+        if own is not None and own.port is not None:
+            return own.port
+    return None
+
+
+def _has_written_port(service: ServiceSettings) -> bool:
+    return service.source != "declared" and "port" in service.model_fields_set
+
+
+def _is_at_the_tag(member: Member, service: ServiceSettings) -> bool:
+    """Return whether the member serves a service at the port of its tag `port`, even without that tag."""
+    return service.port == member.port and _own_port(member, service) in (None, member.port)
 
 
 def moved_servers(old: Ports, new: Ports, members: Iterable[Member]) -> str:
@@ -108,7 +128,7 @@ def moved_servers(old: Ports, new: Ports, members: Iterable[Member]) -> str:
     more = f" (and {len(moves) - 1} more)" if moves[1:] else ""
     return (
         f"services: this edit would move {service}/{member.node}{more} from port {old_port} to {new_port}, because the "
-        "tag `port` counts for the first service that a member matches: give these members the tag "
+        "tag `port` counts for only one of the services that a member matches: give these members the tag "
         f"port.{service}={new_port} to move them, or port.{service}={old_port} to keep their port, then save the file "
         "again"
     )
@@ -167,9 +187,9 @@ def _overlap(one: ServiceSettings, other: ServiceSettings) -> bool:
     return bool(shared) and all(one.match[tag] == other.match[tag] for tag in shared)
 
 
-def _routing(ports: Ports) -> list[tuple[str, object, int]]:
+def _routing(ports: Ports) -> list[tuple[str, object, int, bool]]:
     """Return those settings of each service that decide where the tag `port` applies."""
-    return [(each.name, each.match, each.port) for each in ports.matching.services]
+    return [(each.name, each.match, each.port, _has_written_port(each)) for each in ports.matching.services]
 
 
 # --- candidates --------------------------------------------------------------------------------------------------

@@ -422,7 +422,8 @@ class ServiceSettings(Section):
         le=65535,
         description="Port of the servers. A member's tag `port.NAME`, with the name of the service, or else its tag "
         "`port` overrides it. If a member matches several services, the tag `port` counts only in the first of them, "
-        "and in those with the same value of this key as the first",
+        "and in those with the same value of this key as the first. It never replaces a written port with that of "
+        "another of these services",
     )
     weight: Annotated[int, READABLE, PUBLIC] = Field(
         100,

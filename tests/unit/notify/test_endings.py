@@ -145,7 +145,6 @@ ENDS = {
     ("refused", "refused"): {WELL: [alive("web1", "app-1@web1")], UNKNOWN: [alive("web1"), {}]},
     ("crashing", "crashing"): {WELL: [alive("web1", "app-2@web1")], UNKNOWN: [alive("web1"), {}]},
     ("declaration", "declaration"): {WELL: [alive("c", "d")], UNKNOWN: [alive("c")]},
-    ("wrong port", "wrong port"): {WELL: [alive("web1")], UNKNOWN: [{}], LASTS: [NO_AGENT]},
     ("UDP blocked", "udp"): {WELL: [alive("web1", "web2")], UNKNOWN: [{}], LASTS: [NO_AGENT]},
     ("isolation guard", "guard"): {WELL: [{}], UNKNOWN: [SCENES["guard overridden"], SCENES["long missing"]]},
     ("guard overridden", "guard overridden"): {WELL: [{}], UNKNOWN: [SCENES["guard"]]},

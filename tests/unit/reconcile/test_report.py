@@ -74,7 +74,6 @@ class TestStatus:
             "stale_mounts": [],
             "closed_check_port": None,
             "same_cookies": [],
-            "wrong_ports": [],
             "awaits_restart": [],
             "restart_drops_rpc_key": False,
             "paused_containers": [],

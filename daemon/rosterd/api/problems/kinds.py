@@ -139,8 +139,6 @@ ONLY_CANARY = replace(ONLY_STATIC,
     health=("{subject}: only its canary up", "{count} services: only their canaries up"))
 ROLLED_BACK = Kind("rolled back", _WARNING, "a-canary-is-rolled-back", _EVENTS, is_minor=True,
     health=("canary {subject} rolled back", "{count} canaries rolled back"))
-WRONG_PORT = Kind("wrong port", _WARNING, "a-service-has-the-port-of-another", _EXPLAIN,
-    health=("{subject}: probably the wrong port", "{count} services: probably the wrong port"))
 DISK_FULL = Kind("disk full", _WARNING, "the-disk-is-full",
     health=("the disk is full",))
 CLOSED_CHECK_PORT = Kind("shared address", _WARNING, "keepalived-checks-a-closed-port",

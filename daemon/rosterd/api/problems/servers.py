@@ -112,12 +112,6 @@ def of_cookies(status: schema.Facts) -> Iterator[Problem]:
         yield Problem(kinds.SAME_COOKIE, row["service"], f"{text}: {remedy}", names=tuple(row["members"]))
 
 
-def of_ports(status: schema.Facts) -> Iterator[Problem]:
-    for row in status.get("wrong_ports", ()):
-        text = f"{first_few(row['members'], MAX_ALIKE, row['members_total'])}: {row['reason']}"
-        yield Problem(kinds.WRONG_PORT, row["service"], text, node=row["members"][0], names=tuple(row["members"]))
-
-
 def of_tags(status: schema.Facts) -> Iterator[Problem]:
     for error in status.get("declaration_errors", ()):
         first = error["members"][0]

@@ -25,7 +25,6 @@ _DETECTORS: Final = (
     *(services.of_services, services.of_logins, services.of_responses, services.of_releases),
     *(servers.of_servers, servers.of_displaced, servers.of_tags, servers.of_exclusions, servers.of_members),
     servers.of_cookies,
-    servers.of_ports,
     hosts.of_missing_nodes,
     of_manual_notes,
 )
