@@ -9,7 +9,7 @@ import shutil
 
 import pytest
 
-from tests.compat.releases import PRESENT, V0_1, V0_1B, V0_2, output_of
+from tests.compat.releases import LAST, PRESENT, V0_1, V0_1B, V0_2, output_of
 
 NAMES = SETTINGS, TEMPLATE, PAGE = "rosterd.toml", "haproxy.cfg.j2", "errors/503.http"
 NEW = "# new\n"
@@ -63,6 +63,9 @@ class Root:
             script = (release.tree / "debian" / f"rosterd.{name}").read_text()
             script = re.sub(r"(nice py3compile|py3clean) .*", ":", script)
             files[f"DEBIAN/{name}"] = re.sub(r"(?<= )(/run/|/etc/|/usr/share/)", rf"{self.path}\1", script)
+        if release is PRESENT:
+            script = (release.tree / "debian/rosterd.postrm").read_text()
+            files["DEBIAN/postrm"] = re.sub(r"(?<=[ =])(/run/|/etc/|/var/)", rf"{self.path}\1", script)
         self._install(version, files)
 
     def _install(self, version, files):
@@ -125,3 +128,19 @@ def test_edited_linked_and_deleted_files_stay_so(root):
     root.install_present("99", "# newer\n")
     assert root.files() == edited | {PAGE: shipped(PRESENT, NEW)[PAGE]}
     assert (root.etc / PAGE).is_symlink()
+
+
+@pytest.mark.parametrize("edited", [(), (TEMPLATE,), NAMES], ids=["no edit", "template edited", "all edited"])
+@pytest.mark.parametrize("commit", [V0_2, LAST])
+def test_purge_leaves_the_edited_files_with_their_mode(root, release, edited):
+    """The first of these releases had conffiles, which dpkg itself purges."""
+    root.install_release(release)
+    root.install_present()
+    write(root.etc, shipped(PRESENT, NEW))
+    mine = root.edit(*edited)
+    for name in edited:
+        (root.etc / name).chmod(0o640)
+    root.dpkg("--purge", "rosterd")
+    assert root.files() == mine
+    assert all((root.etc / name).stat().st_mode & 0o777 == 0o640 for name in edited)
+    assert root.etc.exists() == bool(edited)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
 from pathlib import Path
 
@@ -197,18 +198,30 @@ def test_units_are_hardened(served: Served) -> None:
         assert float(result.split(": ")[1].split()[0]) <= exposure, result
 
 
-def test_haproxy_serves_after_a_removal_and_a_purge_removes_all_files(served: Served, spare: Machine) -> None:
+@pytest.mark.stored_data
+def test_haproxy_serves_after_a_removal_and_a_purge_removes_all_files_but_the_operators(
+    served: Served, spare: Machine
+) -> None:
     """The user and the group stay, or their ids would give a later user the operator's keys."""
     balancer = spare
     balancer.succeed("rosterd init --join -", served.token())
     until(lambda: answers(balancer) == {"web1", "web2"}, "answers through the new balancer")
     ids = balancer.succeed("getent passwd rosterd && getent group rosterd")
     original = balancer.succeed("sha256sum /etc/haproxy/haproxy.cfg")
+    balancer.succeed("echo '# mine' >>/etc/rosterd/haproxy.cfg.j2")
+    balancer.succeed("install -d -m 750 -g rosterd /etc/rosterd/tls")
+    balancer.succeed("install -m 640 -g rosterd /dev/stdin /etc/rosterd/tls/site.pem", "key")
+    mine = "haproxy.cfg.j2 tls/site.pem"
+    show_mine = f"cd /etc/rosterd && stat -c '%U %G %a' . tls {mine} && sha256sum {mine}"
+    before = balancer.succeed(show_mine)
     with traffic(served.cluster, balancer):
         assert "HAProxy keeps the present servers" in balancer.apt("remove rosterd")
     balancer.reboot()
     until(lambda: answers(balancer) == {"web1", "web2"}, "answers after the boot")
-    balancer.apt("purge rosterd rosterd-node")
+    named = re.findall(r"your /etc/rosterd/(\S+) stays", balancer.apt("purge rosterd rosterd-node"))
+    assert sorted(named) == mine.split()
+    assert balancer.succeed(show_mine) == before
+    balancer.succeed(f"cd /etc/rosterd && rm {mine} && rmdir tls /etc/rosterd")
     assert balancer.succeed("find / -xdev -name '*rosterd*' -not -path '/srv/*' -not -path '/var/log/*'") == ""
     assert balancer.succeed("getent passwd rosterd && getent group rosterd") == ids
     balancer.succeed("systemctl is-active haproxy")

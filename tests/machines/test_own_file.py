@@ -14,7 +14,7 @@ from tools.fresh.machine import TREE
 
 PAGE = Page(TREE / "docs/setups/from-haproxy.md")
 EDIT = "    http-request deny if { path -f /etc/rosterd/denied.list }\n"
-"""An edit since the move, with a file that the purge deletes."""
+"""An edit since the move, with a file in rosterd's folder."""
 
 
 def printed(anchor: str, language: str) -> list[str]:
@@ -47,7 +47,7 @@ def test_way_back_keeps_servers_and_edits_over_a_purge_and_a_reboot(served: Serv
     with outage(served.cluster, balancer, "the way back"):
         act_on(balancer.succeed(render), balancer)
         balancer.succeed(purge, "y\n")
-    assert not (balancer.root / "etc/rosterd").exists()
+    balancer.succeed("rm -r /etc/rosterd")
     balancer.reboot()
     assert answers(balancer) == {"web1", "web2"}
     assert "403" in balancer.succeed("curl -s localhost/secret")

@@ -89,6 +89,9 @@ def test_unattended_upgrade_and_rollback_fail_no_request_and_keep_the_settings(c
     switch_to(cluster.packages, __version__)
     assert balancer.succeed(FILES) == files
     balancer.apt("purge rosterd rosterd-node")
+    assert balancer.succeed("cat /etc/rosterd/rosterd.toml") == settings
+    assert balancer.succeed("tail -n 1 /etc/rosterd/haproxy.cfg.j2") == "# mine\n"
+    balancer.succeed("cd /etc/rosterd && rm rosterd.toml haproxy.cfg.j2 && rmdir /etc/rosterd")
     assert balancer.succeed("find / -xdev -name '*rosterd*' -not -path '/srv/*' -not -path '/var/log/*'") == ""
     for machine in (balancer, web):
         machine.cut_power()

@@ -1,4 +1,4 @@
-"""Moves the paths of a configuration from rosterd's folders, which go with the package or container, to HAProxy's.
+"""Moves the paths of a configuration from rosterd's folders, which may go with the package or container, to HAProxy's.
 
 With the old paths, the file would pass `haproxy -c`, and fail at the first start without rosterd.
 """
@@ -40,7 +40,7 @@ def successor(path: str) -> str:
 
 
 def copy_advice(path: str) -> str:
-    return f"copy {path} to {successor(path)}, since its folder goes with rosterd"
+    return f"copy {path} to {successor(path)}, where the new file expects it"
 
 
 def with_plain_paths(text: str) -> Edited:
