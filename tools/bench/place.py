@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from prometheus_client.parser import text_string_to_metric_families
 
 from rosterd.model.running import WAIT_SERVER
-from rosterd.policy.rules import free_id
+from rosterd.policy.ids import free_id
 from tools.bench.accounting import cpu_s
 from tools.bench.contenders.shipped import ask
 from tools.bench.figures import Figures, cpu_ms_per_event, rounded, spread

@@ -574,6 +574,7 @@ def _decided(
     if status is not _NO_STATUS and revision.template.uses_nodes:
         view = replace(view, served=with_nodes(view.served, nodes_in(_installed_text(revision))))
     view = replace(view, template_servers=own, tracked_services=tracked, refused=services.barred)
+    view = replace(view, filled_in_order=revision.filled_in_order)
     decision = decide(table, services.services, view, revision.settings.policy, _NOW)
     told = {name for error in services.errors for name in error.members}
     _warn_of_left_out(each for each in _left_out(table, decision, is_of_file=not status) if each[0] not in told)

@@ -118,6 +118,8 @@ class ConfigRevision:
     """The services in which each balancer has weights of its own."""
     cookies: frozenset[str] = field(compare=False, default=frozenset())
     """The services that are sticky by cookie."""
+    filled_in_order: frozenset[str] = field(compare=False, default=frozenset())
+    """The services with `balance first`."""
     template_server_keys: frozenset[ServerKey] = field(compare=False, repr=False, default=frozenset())
     stand_ins: Mapping[str, str] = field(compare=False, default_factory=dict)
     """By service, the one that takes its requests while it has no server."""
@@ -200,6 +202,7 @@ class ConfigRevision:
             template_server_keys=frozenset((service, name) for service, names in static.items() for name in names),
             stand_ins=stand_ins(services),
             cookies=frozenset(service.name for service in services if service.sticky == "cookie"),
+            filled_in_order=frozenset(name for name, each in facts.items() if each.balance == "first"),
             tracked_services={name: findings.tracked_services[tried] for name, tried in tracking.items()},
             facts={**findings.facts, **facts},
             weighted=weighted,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.template_variables import SAMPLES
 from rosterd.model import Backend, Server
-from rosterd.policy.rules import with_ids
+from rosterd.policy.ids import with_ids
 
 
 def sample_backends(revision: ConfigRevision, servers: tuple[Server, ...] = SAMPLES) -> tuple[Backend, ...]:

@@ -32,7 +32,7 @@ from rosterd.model import AdminState, Backend, Balancer, Balancers, Server
 from rosterd.model.memo import once_for_each
 from rosterd.model.running import WAIT_SERVER_ID
 from rosterd.paths import ACME_MAP, CERTIFICATES, DEFAULT_CERTIFICATE
-from rosterd.policy.rules import RING_POSITIONS, free_id
+from rosterd.policy.ids import RING_POSITIONS, free_id
 from rosterd.proxy.config_text.control_lines import with_description, with_prompt_checks, with_runtime_socket
 from rosterd.proxy.config_text.json_log import with_valid_early_logs
 from rosterd.proxy.config_text.lines import section_texts

@@ -21,6 +21,7 @@ member's absence: see `away`.
     hold            holds, and the isolation guard that keeps them from expiring
     guard_memory    what the guard remembers between decisions
     rules           the rules of one service, in order: addresses, damping, conflicts, minimum, maximum, ids
+    ids             the id of each server
     exclusions      why a rule leaves a member out, and how that is shown
     decision        all services together
     incremental     the same decision, computed for the changed members only
@@ -31,6 +32,7 @@ member's absence: see `away`.
 from rosterd.policy.decision import NO_DECISION, Decision, decide
 from rosterd.policy.exclusions import Category, Exclusion
 from rosterd.policy.hold import Held, end_of
+from rosterd.policy.ids import LARGEST_ID
 from rosterd.policy.inputs import (
     Own,
     PolicyInput,
@@ -40,7 +42,6 @@ from rosterd.policy.inputs import (
     answers_in,
     inherited_lines,
 )
-from rosterd.policy.rules import LARGEST_ID
 
 __all__ = [
     "LARGEST_ID",

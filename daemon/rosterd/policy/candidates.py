@@ -335,7 +335,7 @@ def _line(name: str, member: Member, service: ServiceSettings, line: Server | No
     shown = template_tags(member.tags, service.tags)
     values = member.address, port, _weight(tags, service), tags.state, shown, _node_tag(member)
     if line is None:
-        return Server(name, 0, *values)  # `rules.with_ids` assigns the id
+        return Server(name, 0, *values)  # `ids.with_ids` assigns the id
     if (line.address, line.port, line.weight, line.state, line.tags, line.node_tag) == values:
         return line
     return Server(name, line.id, *values)

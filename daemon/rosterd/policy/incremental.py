@@ -159,6 +159,7 @@ def _continues_past(past: Past, view: PolicyInput, edited: set[str]) -> bool:
         and not view.tracked_services
         and not before.tracked_services
         and (view.own, view.refused) == (before.own, before.refused)
+        and view.filled_in_order ^ before.filled_in_order <= edited
         and all(old_static.get(name) == static.get(name) for name in changed_keys(old_static, static) - edited)
     )
 

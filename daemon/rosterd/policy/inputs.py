@@ -157,6 +157,7 @@ class PolicyInput:
     - `template_servers`: the servers that the template itself defines.
     - `serving_static`: those of them that can take over from a drained server.
     - `tracked_services`: the service that a service's servers track, by the tracking service.
+    - `filled_in_order`: the services with `balance first`.
     - `refused`: each (service, member) that has no server, because what the member declares is refused.
     - `guard_overridden`: whether an operator has overridden the isolation guard.
     - `forgotten`: each (service, server) whose hold an operator has ended.
@@ -184,6 +185,7 @@ class PolicyInput:
     template_servers: TemplateServers = field(default_factory=dict)
     serving_static: StaticEndpoints = field(default_factory=dict)
     tracked_services: Mapping[str, str] = field(default_factory=dict)
+    filled_in_order: frozenset[str] = frozenset()
     refused: frozenset[ServerKey] = frozenset()
     guard_overridden: bool = False
     forgotten: frozenset[ServerKey] = frozenset()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from hashlib import blake2b
 from itertools import chain, islice
 from typing import Final, NamedTuple
 
@@ -30,10 +29,12 @@ from rosterd.policy.exclusions import (
     ExclusionKind,
 )
 from rosterd.policy.hold import LEFT, OVERDUE, Held, HoldRules
+from rosterd.policy.ids import with_ids
 from rosterd.policy.inputs import EndpointUses, Own, PolicyInput
 from rosterd.services.servers import static_name
 from rosterd.settings import PolicySettings, ServiceSettings
 from rosterd_node.hosts.listing import PORTS as HOST_PORTS
+from rosterd_node.shared.verdicts import NAME_OF_FIXED_SERVER
 
 # --- flap damping ------------------------------------------------------------------------------------------------
 
@@ -146,7 +147,7 @@ class AddressRules:
         """Return why this server may not be served under its name or at its address; None if it may."""
         if server.name in self.names_of_template:
             remedy = "rename one of the two, or delete its line"
-            return NAME_IN_TEMPLATE, f"the template has a server of its own by this name: {remedy}"
+            return NAME_IN_TEMPLATE, f"{NAME_OF_FIXED_SERVER}: {remedy}"
         if member_of(server.name) in self.refused_names:
             return DECLARATION_REFUSED, "what it declares is refused"
         address, port = server.address, server.port
@@ -465,66 +466,6 @@ class Minimum:
         return False if key in self.view.unreachable else self.view.answering.get(key)
 
 
-# --- server ids --------------------------------------------------------------------------------------------------
-
-LARGEST_ID = 2**31 - 1
-"""HAProxy keeps a server's id in a signed 32-bit integer."""
-
-RING_POSITIONS = 2**20
-"""With `hash-type consistent`, a server's place on the ring depends only on its id modulo this number."""
-
-
-def with_ids(
-    servers: Iterable[Server],
-    served: Mapping[str, Server],
-    reserved: Container[int] = (),
-    others: OtherServers = NO_OTHERS,
-    *,
-    on_ring: bool = False,
-) -> tuple[Server, ...]:
-    """Assign ids; a new server's id depends only on its name and on collisions.
-
-    `reserved` are the ids of the backend's static servers: a server that has one of these gets another.
-    With `on_ring`, address and port decide the place on the hash ring, so that it outlives the name of an agent;
-    `hash-key addr-port` would need HAProxy 3.0.
-    """
-    servers = tuple(servers)
-    places = {each.name: _hash(f"{each.address}:{each.port}") % RING_POSITIONS for each in servers if on_ring}
-    kept = {server.name for server in servers if server.name in served and served[server.name].id not in reserved}
-    moved_on_ring = {name for name in kept.intersection(places) if served[name].id % RING_POSITIONS != places[name]}
-    kept -= moved_on_ring
-    taken = {served[name].id for name in kept}
-
-    def is_free(number: int) -> bool:
-        return number not in taken and number not in reserved and not others.have_id(number)
-
-    numbered: list[Server] = []
-    for server in servers:
-        if server.name in kept:
-            numbered.append(server)
-            continue
-        number = free_id(server.name, is_free, places.get(server.name))
-        taken.add(number)
-        numbered.append(replace(server, id=number))
-    return tuple(numbered)
-
-
-def free_id(name: str, is_free: Callable[[int], bool], place: int | None = None) -> int:
-    """Return the first free id from the hash of the name on. With a `place` on the ring, only ids there are tried."""
-    number = _hash(name) % LARGEST_ID + 1
-    step = 1
-    if place is not None:
-        number = number - number % RING_POSITIONS + place
-        step = RING_POSITIONS
-    while not (number and is_free(number)):
-        number = (number + step) % (LARGEST_ID + 1)
-    return number
-
-
-def _hash(text: str) -> int:
-    return int.from_bytes(blake2b(text.encode(), digest_size=4).digest(), "big")
-
-
 # --- all rules ---------------------------------------------------------------------------------------------------
 
 
@@ -580,10 +521,19 @@ class Rules:
             servers = (_drain_as_maint(each) for each in servers)
         static_ids = view.template_servers.get(name, {}).values()
         reserved = frozenset(number for number in static_ids if number is not None)
-        numbered = with_ids(servers, served, reserved, others, on_ring=service.sticky == "source")
+        held = tuple(winner.hold for winner in winners if winner.hold is not None)
+        numbered = with_ids(
+            servers,
+            served,
+            reserved,
+            others,
+            on_ring=service.sticky == "source",
+            in_order=name in view.filled_in_order,
+            held={hold.name for hold in held},
+        )
         return ServiceDecision(
             servers=tuple(_with_manual_states(name, numbered, view.manual_states)),
-            held=tuple(winner.hold for winner in winners if winner.hold is not None),
+            held=held,
             exclusions=(*replaced, *barred, *damped, *displaced, *full),
         )
 

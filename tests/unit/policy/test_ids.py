@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from ipaddress import IPv4Address
 
+import pytest
+
 from rosterd.model import AdminState, Server
 from rosterd.policy import LARGEST_ID, PolicyInput, decide
 from rosterd.settings import ServiceSettings
@@ -79,3 +81,60 @@ class TestIds:
         ids = [line.id for line in Balancer(MANY).receives(0, *records).backends[0].servers]
         assert len(set(ids)) == 3000
         assert all(1 <= number <= LARGEST_ID for number in ids)
+
+
+def decided(*records, served=None, in_order=True):
+    first = frozenset({"nodes"} if in_order else ())
+    view = PolicyInput(served=served or {}, answering={}, health_score=0, filled_in_order=first)
+    return decide(table_of(*records), (MANY,), view, LIMITS, 0).lines
+
+
+def machines(*names):
+    return [record(name, f"10.0.{number // 200}.{number % 200 + 1}") for number, name in enumerate(names)]
+
+
+def by_id(lines):
+    return sorted(lines["nodes"], key=lambda name: lines["nodes"][name].id)
+
+
+class TestBalanceFirst:
+    """HAProxy fills the servers in the order of their ids."""
+
+    @pytest.mark.parametrize(
+        "names",
+        [
+            ["app0", "app1", "app2", "app5", "app10", "app100000", "spare"],
+            ["web02", "app3", "app20240101"],
+            ["app2.dc9.example.org", "app10.dc1.example.org"],
+            ["10.0.0.9", "10.0.0.10"],
+        ],
+    )
+    def test_ids_follow_the_number_of_the_machine(self, names):
+        assert by_id(decided(*machines(*names))) == names
+
+    def test_suffix_of_an_agent_does_not_count_and_a_range_is_in_order(self):
+        one = record("app1-900000", "10.0.0.1", node="app1", port="3001", port_count="3")
+        two = record("app2-000001", "10.0.0.2", node="app2")
+        assert by_id(decided(one, two)) == [*(f"app1-900000:{port}" for port in (3001, 3002, 3003)), "app2-000001"]
+
+    def test_restarted_agent_does_not_get_the_id_of_its_server_that_still_drains(self):
+        old, new = (decided(record(name, "10.0.0.1", node="app1"))["nodes"][name] for name in ("app1-a", "app1-b"))
+        assert old.id != new.id
+
+    def test_join_renumbers_nobody(self):
+        before = decided(*machines("app2", "app9", "spare"))
+        after = decided(*machines("app2", "app9", "spare", "app1", "app5", "web2"), served=before)
+        assert before["nodes"].items() <= after["nodes"].items()
+
+    def test_more_machines_with_one_number_than_its_block_has_ids(self):
+        records = machines(*(f"site{number}-app1" for number in range(1100)))
+        lines = decided(*records)
+        assert len({each.id for each in lines["nodes"].values()}) == 1100
+        assert decided(*records, served=lines) == lines
+
+    def test_ids_follow_an_upgrade_or_an_edit_of_the_algorithm(self):
+        records = machines("app1", "app2", "app5", "spare")
+        hashed, ordered = decided(*records, in_order=False), decided(*records)
+        assert by_id(hashed) != by_id(ordered)
+        assert decided(*records, served=hashed) == ordered
+        assert decided(*records, served=ordered, in_order=False)["nodes"]["app5"] == hashed["nodes"]["app5"]

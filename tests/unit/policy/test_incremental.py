@@ -301,6 +301,7 @@ def test_change_also_concerns_the_other_members_at_its_address(change: str) -> N
 
 VIEWS: dict[str, dict[str, object]] = {
     "template has servers": {"template_servers": {"nodes": {"web-9": 9}}},
+    "balance first": {"filled_in_order": frozenset({"nodes"})},
     "services track others": {"tracked_services": {"nodes": "nodes"}},
 }
 

@@ -225,6 +225,7 @@ class Decider:
             own=revision.listens_at(self._own_addresses()),
             template_servers=revision.template_servers,
             tracked_services=revision.tracked_services,
+            filled_in_order=revision.filled_in_order,
             refused=revision.table.barred,
         )
 
