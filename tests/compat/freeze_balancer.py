@@ -207,6 +207,11 @@ def record_away_servers(release, folder):
     def stored(field):
         return {row["server"] for row in json.loads(file.read_bytes())[field]}
 
+    def is_written():
+        """The plan goes on waiting for web2's request."""
+        status = balancer.daemon.status()
+        return status["file"]["in_sync"] and not status["plan"]["commands"]
+
     with ShippedBalancer(folder, release) as balancer:
         prepare_for_absences(balancer)
         balancer.start()
@@ -221,10 +226,10 @@ def record_away_servers(release, folder):
             for web in (web1, web2, web3):
                 balancer.leave(web)
                 balancer.until(lambda web=web: web.name in stored("away"), f"{web.name} to be away")
-            balancer.wait_converged()
+            balancer.until(is_written, "the file")
             balancer.haproxy.ask("enable server nodes/web3")
             balancer.until(lambda: stored("enabled") == {"web3"}, "the enabled server")
-            balancer.wait_converged()
+            balancer.until(is_written, "the file")
             recording = balancer.succeed(release, "record", "-")
             assert balancer.daemon.end() == 0
     recording = recording.replace(str(folder), "/var/lib/rosterd").replace(str(release.tree), "/opt/rosterd")
@@ -234,6 +239,19 @@ def record_away_servers(release, folder):
 def record_late_name(release, _):
     """A container has replaced another one, and the lookup of `localhost` has come too late for that."""
     return {"haproxy.cfg.server-state": release.python("-c", WRITE_LATE_NAME)}
+
+
+def record_generated_file(release, folder):
+    """The file with its notice, byte for byte, since a checksum covers it. An edit of it was overwritten before."""
+    with ShippedBalancer(folder, release) as balancer:
+        config = balancer.haproxy.config
+        balancer.start()
+        balancer.wait_converged()
+        config.write_text(config.read_text() + "# by hand\n")
+        balancer.wait_served(balancer.add_web(name="web0"))
+        balancer.daemon.wait_event("config_file.edit_overwritten")
+        assert balancer.daemon.end() == 0
+    return {"generated.cfg": config.read_text(), "generated.cfg.edited": Path(f"{config}.edited").read_text()}
 
 
 def record_guard(release, folder):
@@ -306,6 +324,7 @@ RECORDS = (
     record_states_of_ports,
     record_away_servers,
     record_late_name,
+    record_generated_file,
     record_guard,
     record_exact_name,
     record_keyring,

@@ -26,7 +26,7 @@ from testbed.receivers import webhook
 from testbed.serf_agent import SerfAgent
 from tests.compat.freeze_balancer import PREPARE_CONTAINER, ROTATED_KEY, WITH_OWN_SERVER, container_environ
 from tests.compat.frozen_engine import FROZEN, lost_in
-from tests.compat.releases import V0_8, V0_9, V0_10, V0_11, since
+from tests.compat.releases import V0_8, V0_9, V0_10, V0_11, V0_12, since
 from tests.support.balancer_agent import balancer_agent, members_of
 from tests.support.node_machine import KEY
 
@@ -35,6 +35,7 @@ MEMBERS = {
     V0_9: {"lb-89aef2": "127.77.47.4:7946", "web1": "127.77.47.5:7946"},
     V0_10: {"lb-08f008": "127.77.106.4:7946", "web1": "127.77.106.5:7946"},
     V0_11: {"lb-1f5716": "127.77.28.4:7946", "web1": "127.77.28.5:7946"},
+    V0_12: {"lb-951fee": "127.77.82.4:7946", "web1": "127.77.82.5:7946"},
 }
 
 each_record = pytest.mark.parametrize("commit", since(V0_8))
@@ -53,7 +54,10 @@ store.write(store.read())
 READ_GUARD = """
 import pathlib, sys
 from rosterd import __version__
-from rosterd.reconcile.guard_file import GuardFile
+if __version__ in ("0.10.0", "0.11.0"):
+    from rosterd.reconcile.guard_file import GuardFile
+else:
+    from rosterd.reconcile.decide.guard_file import GuardFile
 arguments = [pathlib.Path(sys.argv[1])]
 if __version__ != "0.10.0":
     from rosterd.system.state_writer import StateWriters
@@ -225,3 +229,21 @@ def test_daemon_looks_up_the_name_that_a_replacement_has_left_to_it(tmp_path, co
         balancer.daemon.start()
         assert "a late answer" in balancer.daemon.wait_event("proxy.reloaded")["reasons"][0]
         assert address() == "127.0.0.1"
+
+
+# --- What 0.12.0 has added --------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("commit", since(V0_12))
+@pytest.mark.parametrize(("name", "is_edit"), [("generated.cfg", False), ("generated.cfg.edited", True)])
+@pytest.mark.stored_data
+def test_notice_tells_a_generated_file_from_an_edited_one(tmp_path, commit, name, is_edit):
+    kept = tmp_path / "haproxy.cfg.edited"
+    kept.write_text("an earlier edit")
+    with Balancer(tmp_path) as balancer:
+        shutil.copy(FROZEN / commit / name, balancer.haproxy.config)
+        balancer.agent.start()
+        balancer.daemon.start()
+        balancer.add_web()
+        balancer.until(lambda: str(tmp_path / "run.sock") in balancer.haproxy.config.read_text(), "the new file")
+    assert kept.read_text() == (recorded(commit, name) if is_edit else "an earlier edit")

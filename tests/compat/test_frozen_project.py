@@ -27,7 +27,7 @@ from rosterd_ctl.state.history_format import parse_history, text_of
 from rosterd_ctl.state.survey import survey
 from rosterd_node.hosts.config import read_stored
 from tests.compat.frozen_engine import CHECKOUT, FROZEN, Record, content_of, frozen_engine, lost_in
-from tests.compat.releases import PRESENT, V0_5, V0_6, V0_7, V0_8, V0_9, V0_10, V0_11, since, sparing
+from tests.compat.releases import PRESENT, V0_5, V0_6, V0_7, V0_8, V0_9, V0_10, V0_11, V0_12, since, sparing
 from tests.support.plans import CheckedPlan
 
 pytestmark = pytest.mark.stored_data
@@ -42,6 +42,7 @@ HISTORY_IMPORTS = {
     V0_9: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
     V0_10: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
     V0_11: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
+    V0_12: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
 }
 
 REWRITE_AS_RELEASED = """
