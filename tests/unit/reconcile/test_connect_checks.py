@@ -33,10 +33,14 @@ class Connections:
         await until(lambda: len(self.tried) == number)
 
 
-async def checks_for(tmp_path, options, connections):
+async def checks_for(tmp_path, options, connections, defaults="mode http", own=""):
     """Return the checks of a loop in which web-1 has failed, and whose lines have these options."""
+    template = TEMPLATE.replace("weight }}", f"weight }}}} {options}").replace(
+        "service.name }}", f"service.name }}}}\n{own}"
+    )
+    template = template.replace("{% for service", f"defaults\n{defaults}\n{{% for service")
     async with loop_beside_haproxy(tmp_path) as loop:
-        loop.rollout.propose(blueprint(SETTINGS, template=TEMPLATE.replace("weight }}", f"weight }}}} {options}")))
+        loop.rollout.propose(blueprint(SETTINGS, template=template))
         for status in ("alive", "failed"):
             loop.members(web(1, status), web(2), web(3))
             await loop.turns(3, step_s=1.0)
@@ -61,6 +65,25 @@ async def test_only_a_held_server_without_a_check_is_tried(tmp_path, options, is
     checks = await checks_for(tmp_path, options, connections := Connections())
     checks.close()
     assert connections.tried == [("web-1", "connect")] * is_tried
+
+
+@pytest.mark.parametrize("place", ["defaults", "own"])
+@pytest.mark.parametrize("lines", ["source 10.0.0.9", ".if defined(A)\nsource 10.0.0.9\n.endif"])
+async def test_server_that_haproxy_reaches_from_another_address_is_not_tried(tmp_path, place, lines):
+    checks = await checks_for(tmp_path, "", connections := Connections(), **{place: lines})
+    checks.close()
+    assert connections.tried == []
+
+
+@pytest.mark.parametrize("mode", ["", "mode tcp", 'mode "$MODE"'])
+async def test_first_connection_to_a_tcp_server_is_the_last(tmp_path, mode):
+    checks = await checks_for(tmp_path, "", connections := Connections(), defaults=mode)
+    await connections.end_with(False, False)
+    assert checks.unreachable == {("nodes", "web-1")}
+    connections.results.put_nowait(item=True)
+    await asyncio.sleep(60)
+    assert (len(connections.tried), checks.unreachable) == (3, set())
+    checks.close()
 
 
 async def test_two_failures_in_a_row_count_until_a_connection_succeeds(tmp_path):

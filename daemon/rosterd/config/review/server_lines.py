@@ -86,7 +86,10 @@ def unchecked_members(proxy: Proxy) -> Iterator[Finding]:
     fact = f"the loop of {proxy.title} lacks `check`, so a member gets requests also while its application is down"
     if proxy.has_flag(lines[0], "agent-check"):
         fact += ". An agent check does not notice a dead machine"
-    yield Finding(Kind.NO_HEALTH_CHECK, fact, "write `check` after `{{ server.line }}`", proxy.head.heading)
+    remedy = "write `check` after `{{ server.line }}`"
+    if not proxy.is_http:
+        remedy += ". MySQL and MariaDB also need `option mysql-check user NAME`, or they block the balancer"
+    yield Finding(Kind.NO_HEALTH_CHECK, fact, remedy, proxy.head.heading)
     if described := [name_of(line) for line in proxy.all("option") if name_of(line) in _CHECK_OPTIONS]:
         fact = f"`option {described[-1]}` has no effect on the members of {proxy.title}"
         yield Finding(Kind.UNCHECKED_MEMBERS, fact, "write `check` on the line in its loop", proxy.head.heading)

@@ -1,6 +1,7 @@
 """Connects to the held servers whose lines have no health check.
 
 HAProxy counts such a server as up, whatever happens. Nothing else tells a dead machine from one that gossip has lost.
+In `mode tcp`, the first connection that succeeds is the last: a database blocks a host after many without a login.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import Final
 
 import structlog
 
-from rosterd.model import AdminState, Options, ParsedConfig, Server, ServerKey
+from rosterd.model import AdminState, Options, ParsedConfig, ProxyOptions, Server, ServerKey
 from rosterd.policy.hold import DRAINED, LEFT, QUARANTINED
 from rosterd.proxy.own_check import CONNECT_WITHIN_S, OwnCheck
 from rosterd.reconcile.state.outcome import Outcome
@@ -57,10 +58,12 @@ class ConnectChecks:
         self._cancel_all_but(servers)
         new = servers.keys() - self._tasks.keys()
         services = {each.name: each for each in outcome.revision.services} if new else {}
+        in_http = _http_backends(outcome) if new else ()
         for key in new:
             service_name, _ = key
             service = _only_connecting(services[service_name])
-            self._tasks[key] = asyncio.create_task(self._run(key, servers[key], service))
+            checks = self._run(key, servers[key], service, ends_with_success=service_name not in in_http)
+            self._tasks[key] = asyncio.create_task(checks)
 
     def close(self) -> None:
         self._cancel_all_but({})
@@ -70,7 +73,7 @@ class ConnectChecks:
             self._tasks.pop(key).cancel()
         self.unreachable = self.unreachable.intersection(servers)
 
-    async def _run(self, key: ServerKey, server: Server, service: ServiceSettings) -> None:
+    async def _run(self, key: ServerKey, server: Server, service: ServiceSettings, *, ends_with_success: bool) -> None:
         failures = 0
         while True:
             async with self._slots:
@@ -88,6 +91,8 @@ class ConnectChecks:
             elif has_passed and key in self.unreachable:
                 self.unreachable -= {key}
                 self._wake()
+            if has_passed and ends_with_success:
+                return
             await asyncio.sleep(INTERVAL_S)
 
 
@@ -110,7 +115,14 @@ def _has_no_check(key: ServerKey, contents: ParsedConfig) -> bool:
     if options is None or not _allow_connect_check(options):
         return False
     service, _ = key
-    return contents.proxies[service].uncertain.isdisjoint(("server", "default-server"))
+    return _is_plain_section(contents.proxies[service])
+
+
+@lru_cache(maxsize=256)
+def _is_plain_section(proxy: ProxyOptions) -> bool:
+    """A firewall may admit only the `source` of the section, or of its `defaults`."""
+    has_source = any(line.removeprefix(".if ").startswith("source ") for line in proxy.check_lines)
+    return not has_source and proxy.uncertain.isdisjoint(("server", "default-server"))
 
 
 @lru_cache(maxsize=256)  # thousands of held servers have the same options
@@ -123,3 +135,9 @@ def _only_connecting(service: ServiceSettings) -> ServiceSettings:
     """Return the service with a check that only opens a TCP connection to the server's own port."""
     check = service.check.model_copy(update={"type": "connect", "port": None, "timeout_s": CONNECT_WITHIN_S})
     return service.with_keys({"mode": "http", "server_tls": None, "check": check})
+
+
+def _http_backends(outcome: Outcome) -> frozenset[str]:
+    """Return the backends whose mode is certainly HTTP."""
+    proxies = outcome.desired.contents.proxies if outcome.desired.contents else {}
+    return frozenset(name for name, each in proxies.items() if each.is_http and "mode" not in each.uncertain)
