@@ -63,12 +63,12 @@ async def test_nothing_is_decided_before_the_agent_has_answered(tmp_path: Path) 
         assert loop.haproxy.config.read_text() == ""
 
 
-async def test_join_adds_a_server_and_gives_it_weight_after_its_first_check(loop: Loop) -> None:
+async def test_join_adds_a_server_without_a_reload(loop: Loop) -> None:
     await loop.turns(3)
     loop.members(record("web-1"), record("web-2", "10.0.0.2"))
     await loop.turns(1)
     assert isinstance(loop.report().planned.plan, Runtime)
-    assert served(loop)["web-2"] == 0
+    assert served(loop)["web-2"] == 100
     assert loop.parts.writer.is_write_pending
     async with asyncio.timeout(30.0):
         await loop.parts.wakeup.wait()  # the next step needs no further reason

@@ -215,15 +215,17 @@ def _words(action: OneLine, label: str) -> tuple[str, ...]:
 def _addition(action: AddServer, label: str) -> Iterator[str]:
     server = action.server
     words = ("add", "server", label, _endpoint(server.address, server.port))
+    has_check = is_on("check", action.options)
+    has_agent = is_on("agent-check", action.options)
+    # If a stall cuts the batch, only weight 0 tells a server without checks from one that an operator has disabled.
+    is_bare = not (has_check or has_agent or action.has_passed)
     # HAProxy keeps the weight of `add server` as the initial weight, whatever later commands set.
-    yield _line(*words, "id", str(server.id), "weight", str(server.weight), *action.options)
+    yield _line(*words, "id", str(server.id), "weight", str(0 if is_bare else server.weight), *action.options)
     if action.has_passed:
         # In this order: maintenance with a weight and an enabled check would look like a manual override.
         yield _line("enable", "server", label)
         yield _line("enable", "health", label)
         return
-    has_check = is_on("check", action.options)
-    has_agent = is_on("agent-check", action.options)
     # `enable health` gives a server the state that its line names with `init-state`, which may be up.
     is_stopping = has_check and not has_agent and not is_on("init-state", action.options)
     if has_check or has_agent:
@@ -236,7 +238,7 @@ def _addition(action: AddServer, label: str) -> Iterator[str]:
     if has_check:
         yield _line("enable", "health", label)
     # An agent sets the weight at once. So it is enabled later, together with the weight.
-    if is_stopping and server.weight > 0:
+    if (is_stopping or is_bare) and server.weight > 0:
         yield _weight_line(action)
 
 

@@ -77,7 +77,11 @@ RECORDED = (
         ),
         (
             AddServer("nodes", WEB, ()),
-            ("add server nodes/web-1 10.0.0.1:80 id 7 weight 100", "enable server nodes/web-1"),
+            (
+                "add server nodes/web-1 10.0.0.1:80 id 7 weight 0",
+                "enable server nodes/web-1",
+                "set server nodes/web-1 weight 100",
+            ),
         ),
         (
             AddServer("nodes", WEB, ("check", "agent-check")),
