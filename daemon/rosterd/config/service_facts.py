@@ -11,6 +11,7 @@ from rosterd.config.template_variables import SAMPLES, Trial
 from rosterd.model.backend_facts import TCP_CHECK, BackendFacts, CheckFacts
 from rosterd.model.memo import once_for_each
 from rosterd.proxy.config_text.backend_facts import backend_facts, tracked_sections
+from rosterd.proxy.config_text.health_rules import backends_read_by_rules
 from rosterd.proxy.config_text.parser import ParsedSection
 from rosterd.proxy.config_text.shipped_check import shipped_timeout
 from rosterd.settings import ServiceSettings
@@ -68,6 +69,8 @@ def facts_in(template: Template, trial: Trial, services: Iterable[ServiceSetting
     sections = {each.head.name: each for each in trial.sampled_sections if each.head.has_servers}
     for name, section in sections.items():
         found[name] = _of_section(section, found.get(name, _OF_NO_SERVICE), reads, name in tracked)
+    for name in backends_read_by_rules(trial.sampled) & found.keys():
+        found[name] = replace(found[name], is_read_by_rule=True)
     return found
 
 

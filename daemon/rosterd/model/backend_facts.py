@@ -60,6 +60,8 @@ class BackendFacts:
     """True if maintenance ends a server's running requests: `on-marked-down shutdown-sessions`."""
     leaves_by_maintenance: bool = False
     """True if only maintenance keeps new requests from a leaving server, and it certainly harms no running one."""
+    is_read_by_rule: bool = False
+    """True if a rule of the file reads the health of its servers, with `nbsrv` or `srv_is_up`."""
     slowstart_s: float = 0.0
     maxconn: int | None = None
     check: CheckFacts = CheckFacts()

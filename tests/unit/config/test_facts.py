@@ -187,3 +187,9 @@ def test_daemons_own_check_is_that_of_the_file():
     revision = own("option httpchk HEAD /up", "http-check expect status 204", options="check port 8081")
     check = as_checked(revision.services[0], revision.facts["web"]).check
     assert (check.method, check.path, check.port, check.status, check.host) == ("HEAD", "/up", 8081, "204", None)
+
+
+@pytest.mark.parametrize(("name", "is_read"), [("web", True), ("other", False)])
+def test_backend_that_a_rule_reads(name, is_read):
+    revision = own(after=f"frontend www\nbind :80\nmonitor fail if {{ nbsrv({name}) lt 1 }}")
+    assert revision.facts["web"].is_read_by_rule is is_read

@@ -20,6 +20,8 @@ _CONVERTER_OF_CONSTANT: Final = re.compile(r"\bstr\((?P<name>[^)]*)\),(?P<fetch>
 
 def backends_read_by_rules(text: str) -> frozenset[str]:
     """Return the backends that a rule names. Without a name, a rule reads its own section."""
+    if not _may_have_rule(text):
+        return frozenset()
     sections = (section for _, section in section_texts(text) if _may_have_rule(section.text))
     lines = (line for section in sections for line in section.lines() if _may_have_rule(line.text))
     return frozenset(name for line in lines for name in _read_by(line))

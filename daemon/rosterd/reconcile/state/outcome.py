@@ -45,6 +45,8 @@ class Outcome:
         facts = self.revision.facts.get(service)
         if facts is None or not facts.maxconn or not self.revision.settings.policy.stable_addresses:
             return False
+        if facts.is_read_by_rule:  # that rule would go on sending new requests to the queue
+            return False
         entry = self.table.entry_of(name)
         if entry is None or entry.subject is None or entry.status not in (Status.LEAVING, Status.LEFT):
             return False
