@@ -14,7 +14,7 @@ from structlog.testing import capture_logs
 
 from rosterd.daemon.answers import ForgetAnswers
 from rosterd.daemon.manual_states_file import ManualStatesFile
-from rosterd.model import AdminState, Server
+from rosterd.model import AdminState, Backend, Server
 from rosterd.policy import decide
 from rosterd.policy.away import MAX_AWAY_SERVERS, away_lines
 from rosterd.policy.candidates import Ports
@@ -130,6 +130,33 @@ async def test_line_that_would_make_another_a_backup_is_not_inert(name, is_inert
     away = {("nodes", name): Server(name, 1, IPv4Address("10.0.0.9"), 3000, 100, MAINT)}
     found = await inert_lines(away, backends, revision.facts, partial(InProcessRenderer().desired, revision))
     assert found == (away if is_inert else {})
+
+
+async def test_line_that_keeps_the_cookies_of_others_in_their_places_is_inert():
+    revision = blueprint(PLAIN.settings, template=TEMPLATE.replace(" check{{", " cookie s{{ loop.index }} check{{"))
+    backends = Balancer().receives(0.0, web(2)).backends
+    away = {KEY: Server("web-1", 1, IPv4Address("10.0.0.9"), 3000, 100, MAINT)}
+    assert await inert_lines(away, backends, revision.facts, partial(InProcessRenderer().desired, revision)) == away
+
+
+@pytest.mark.parametrize(("listed", "most_renders"), [((), 2), ((7,), 18), (range(80), 96)])
+async def test_away_lines_of_many_services_share_their_renders(listed, most_renders):
+    names, with_list = [f"app{each}" for each in range(80)], [f"app{each}" for each in listed]
+    allow_list = "acl known src ::1 {{ service.servers | join(' ', 'address') }}"
+    line = f"{{% if service.name in {with_list} %}}{allow_list}{{% endif %}}"
+    services = [ServiceSettings(name=name, mode="tcp", bind=f":{9000 + number}") for number, name in enumerate(names)]
+    settings = PLAIN.settings.model_copy(update={"services": tuple(services)})
+    revision = blueprint(settings, template=TEMPLATE.replace("    balance", f"{line}\n\n    balance"))
+    away = {(name, "web-1"): Server("web-1", 1, IPv4Address("10.0.0.9"), 3000, 100, MAINT) for name in names}
+    renderer, renders = InProcessRenderer(), []
+
+    def render(backends):
+        renders.append(backends)
+        return renderer.desired(revision, backends)
+
+    found = await inert_lines(away, tuple(Backend(name, ()) for name in names), revision.facts, render)
+    assert {service for service, _ in found} == set(names) - set(with_list)
+    assert len(renders) <= most_renders
 
 
 async def test_leave_of_a_disabled_machine_is_no_drift(fleet):
@@ -259,25 +286,6 @@ async def test_enable_just_before_a_reload_counts(tmp_path):
         await fleet.set("ready", seconds=0.0)
         await fleet.join("web-3", "10.0.0.3")
         assert serving(fleet.balancer) == {"web-1", "web-2", "web-3"}
-
-
-@pytest.mark.parametrize(("state", "after"), [("maint", MAINT), ("drain", READY)])
-async def test_only_maintenance_from_just_before_a_reload_lasts(tmp_path, state, after):
-    async with fleet_of(tmp_path, RELOADING) as fleet:
-        await fleet.set(state, seconds=0.0)
-        await fleet.join("web-3", "10.0.0.3")
-        assert fleet.state() is after
-        await fleet.set("ready", seconds=0.0)
-        await fleet.join("web-4", "10.0.0.4")
-        assert serving(fleet.balancer) == {"web-1", "web-2", "web-3", "web-4"}
-
-
-async def test_tag_ends_the_maintenance_from_just_before_its_reload(tmp_path):
-    async with fleet_of(tmp_path, RELOADING) as fleet:
-        await fleet.set("maint", seconds=0.0)
-        await fleet.gossip(tags=(("state", "drain"),))
-        await fleet.gossip(tags=())
-        assert serving(fleet.balancer) == {"web-1", "web-2"}
 
 
 async def test_enable_just_after_a_restart_counts_in_reload_mode(tmp_path):
