@@ -75,17 +75,47 @@ def test_member_returns_with_its_manual_state(tmp_path, servers, mode, check):
         balancer.until(lambda: json.loads(stored.read_text())["servers"] == [], "the stored notes to end")
 
 
-def test_maintenance_that_no_poll_has_found_outlasts_a_join_by_reload(tmp_path, servers):
-    loop = LOOP.replace("check inter 200ms", "")  # without a check to wait for, no poll follows a reload
+@pytest.mark.parametrize(
+    ("options", "polled"), [("", "ready"), ("", "drain"), ("cookie s{{ loop.revindex }}", "ready")]
+)
+def test_maintenance_that_no_poll_has_found_outlasts_a_join_by_reload(tmp_path, servers, options, polled):
+    loop = LOOP.replace("check inter 200ms", options)  # without a check to wait for, no poll follows a reload
     with Adopted(tmp_path, loop, apply_mode="reload", observe_interval_s=600.0) as site:
+        balancer, daemon = site.balancer, site.balancer.daemon
+        site.start()
+        stays, one = site.join(servers[0], "web0"), site.join(servers[1], "web1")
+        balancer.wait_served(stays, one)
+        balancer.haproxy.ask(f"set server nodes/web1 state {polled}")
+        balancer.restart_daemon()  # which polls
+        balancer.wait_ready()
+        balancer.wait_converged()
+        balancer.haproxy.ask("set server nodes/web1 state maint")
+        mark = daemon.mark()
+        with site.flowing("nodes") as requests:
+            two = site.join(servers[2], "web2")
+            daemon.wait_event("proxy.reloaded", mark)
+            balancer.wait_served(stays, two)
+        assert one.address not in requests.servers_since(0.0)
+        assert (site.state("web1"), len(daemon.events("proxy.reloaded", mark))) == (AdminState.MAINT, 1)
+        assert daemon.server("web1")["manual_state"] == "maint"
+
+        balancer.haproxy.ask("enable server nodes/web1")
+        balancer.wait_served(site.join(servers[3], "web3"), one)
+
+
+def test_tag_ends_the_maintenance_from_just_before_its_reload(tmp_path, servers):
+    with Adopted(
+        tmp_path, LOOP.replace("check inter 200ms", ""), apply_mode="reload", observe_interval_s=600.0
+    ) as site:
         balancer = site.balancer
         site.start()
         stays, one = site.join(servers[0], "web0"), site.join(servers[1], "web1")
         balancer.wait_served(stays, one)
         balancer.haproxy.ask("set server nodes/web1 state maint")
-        two = site.join(servers[2], "web2")
-        balancer.until(lambda: site.state("web1") is AdminState.MAINT, "the maintenance in the new worker")
-        balancer.until(lambda: balancer.answering() == {stays.address, two.address}, "the others to get all requests")
+        one.agent.command("tags", "-set", "state=drain")
+        balancer.until(lambda: site.state("web1") is AdminState.READY, "the tag to end the maintenance")
+        one.agent.command("tags", "-delete", "state")
+        balancer.wait_served(stays, one)
 
 
 def test_local_commands_need_no_handler_on_the_node(tmp_path, servers):
@@ -303,3 +333,22 @@ def test_manual_states_outlive_a_replacement(tmp_path, servers):
         assert requests.turns == [stays.address]
         assert [balancer.daemon.server(node.name)["manual_state"] for node in nodes] == [None, "drain", "maint"]
         assert site.state("b", "fixed") is AdminState.DRAIN
+
+
+@pytest.mark.parametrize("done", [1, 2])
+def test_addition_without_a_check_that_a_stall_has_cut_is_no_manual_state(tmp_path, servers, done):
+    """If its client has gone during a stall, HAProxy runs only the first commands of a batch."""
+    with Adopted(tmp_path, "option httpclose\n" + LOOP.replace("check inter 200ms", "")) as site:
+        balancer = site.balancer
+        site.start()
+        nodes = site.join(servers[0], "web0"), site.join(servers[1], "web1")
+        balancer.wait_served(*nodes)
+        assert balancer.daemon.end() == 0
+        batches = (each.get("commands", ()) for each in balancer.daemon.events("servers.changed"))
+        commands = [line for batch in batches for line in batch if " nodes/web1" in line]
+        balancer.haproxy.ask("disable server nodes/web1")
+        balancer.until(lambda: "deleted" in balancer.haproxy.ask("del server nodes/web1"), "its connections to end")
+        balancer.haproxy.ask("; ".join(commands[:done]))
+        assert balancer.running_names() == {"web0", "web1"}
+        balancer.daemon.start()
+        balancer.wait_served(*nodes)

@@ -8,7 +8,7 @@ saved as the last good one, so the next start of the daemon compares again and c
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Container
+from collections.abc import AsyncIterator, Callable, Container, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -26,7 +26,7 @@ from rosterd.errors import (
     ReloadPostponed,
     StartRefused,
 )
-from rosterd.model import ServerKey
+from rosterd.model import RunningServer, ServerKey
 from rosterd.proxy.config_check import check
 from rosterd.proxy.config_file import ConfigFile, OverwrittenEdit
 from rosterd.proxy.config_text.server_definitions import server_definitions
@@ -122,6 +122,8 @@ class Installer:
         self.referenced = referenced or FileTracker(Store(file.path, file.state_dir), _no_references, StateWriters())
         self.members: Container[ServerKey] = ()
         """An input: the members' servers in the next reload. The manual states of all others are kept by it."""
+        self.polled: Mapping[str, Mapping[str, RunningServer]] = {}
+        """An input: HAProxy's servers at the last poll. The next reload keeps a member's maintenance that is newer."""
         self.lookups = NameLookups()
         self._warm: Container[ServerKey] | None = None
         """Set during a follow-up reload."""
@@ -231,7 +233,7 @@ class Installer:
         tail = self.master.stderr_tail()
         # The file may be ahead of the worker, as with `reload.on_text = "warn"`.
         good = await asyncio.to_thread(self.file.known_good)
-        context = ReloadContext(good or before or "", self.members, self.lookups, self._warm)
+        context = ReloadContext(good or before or "", self.members, self.polled, self.lookups, self._warm)
         started = self._clock()
         try:
             async with (

@@ -51,11 +51,13 @@ class LastState:
 class ReloadContext:
     """What a reload knows besides its text: the text that HAProxy runs, the members' servers, and what DNS answers.
 
-    Only a follow-up reload has `warm`: the servers whose `slowstart` it ends.
+    `polled` are HAProxy's servers at the last poll. Only a follow-up reload has `warm`: the servers whose `slowstart`
+    it ends.
     """
 
     running_text: str
     members: Container[ServerKey]
+    polled: Mapping[str, Mapping[str, RunningServer]]
     lookups: NameLookups
     warm: Container[ServerKey] | None
 
@@ -96,7 +98,9 @@ async def _carried_state(master: Master, worker: Worker, text: str, context: Rel
     new_text = without_copies(text)
     old = Configuration(running_text, await read_environment(ask, running_text, new_text))
     new = Configuration(new_text, after_reload(running_text, old.environment, new_text))
-    return await read_carried_state(ask, old, new, context.members, lookups=context.lookups, warm=context.warm)
+    return await read_carried_state(
+        ask, old, new, context.members, lookups=context.lookups, warm=context.warm, polled=context.polled
+    )
 
 
 def _write(file: ConfigFile, content: str) -> bool:

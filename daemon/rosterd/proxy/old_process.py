@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Container, Mapping
 from functools import partial
+from types import MappingProxyType
 from typing import TypeAlias
 
-from rosterd.model import ServerKey
+from rosterd.model import RunningServer, ServerKey
 from rosterd.proxy.config_text.carried_state import (
     AddressChange,
     Answer,
@@ -34,7 +35,7 @@ async def read_environment(ask: Ask, *texts: str) -> Environment:
     return parse_environment(await ask(SHOW_ENV)) if any(map(depends_on_environment, texts)) else {}
 
 
-async def read_carried_state(
+async def read_carried_state(  # noqa: PLR0913  the facts that neither process tells
     ask: Ask,
     old: Configuration,
     new: Configuration,
@@ -42,6 +43,7 @@ async def read_carried_state(
     *,
     lookups: NameLookups,
     warm: Container[ServerKey] | None = None,
+    polled: Mapping[str, Mapping[str, RunningServer]] = MappingProxyType({}),
 ) -> CarriedState:
     """Return what a process that starts from `new` gets from the worker, which runs `old`.
 
@@ -54,7 +56,7 @@ async def read_carried_state(
     else:
         resolved = lookups.take_answers()
     backend_names = (await ask(SHOW_BACKENDS)).splitlines()[1:]
-    process = OldProcess(old, await ask(SHOW_SERVERS), backend_names)
+    process = OldProcess(old, await ask(SHOW_SERVERS), backend_names, polled)
     work = max(lines, process.servers_state.count("\n"))
     return await in_thread(work, partial(carried_state, process, new, members, resolved, warm))
 

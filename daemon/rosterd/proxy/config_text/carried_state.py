@@ -5,7 +5,8 @@ The new process is as after a fresh start from its file, with these exceptions:
 - Health. A server that a check or its agent keeps out stays out, if it has not moved and something can bring it back.
   An ignored check stays off. A new server waits for its first check: see `untried_rows`.
   So does a server that is down, after an edit of its check: see `edited_checks`.
-- A manual state lasts while the server's own line is unchanged.
+- A manual state lasts while the server's own line is unchanged. A member's is in its line, except for a maintenance
+  that is newer than the daemon's last poll.
 - A server with an unchanged host name keeps its last address if the name does not resolve, or if the name still lists
   it and the server is up or has a manual state. Otherwise it gets the first address. If it was down, it then waits for
   its checks, unless requests would fail meanwhile.
@@ -21,7 +22,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Container, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from rosterd.model import AdminState, RunningServer, ServerKey
@@ -53,11 +54,15 @@ from rosterd.proxy.runtime_api.servers_state import HealthRow, health_rows, pars
 
 @dataclass(frozen=True, slots=True)
 class OldProcess:
-    """The running worker: its configuration, its response to `show servers state`, and the names of all backends."""
+    """The running worker: its configuration, its response to `show servers state`, and the names of all backends.
+
+    `polled` are its servers as the daemon knew them when it rendered the new configuration.
+    """
 
     config: Configuration
     servers_state: str
     backend_names: Sequence[str] = ()
+    polled: Mapping[str, Mapping[str, RunningServer]] = field(default_factory=dict)
 
 
 class CarriedState(NamedTuple):
@@ -107,16 +112,19 @@ def carried_state(
     backends = parse_servers_state(old.servers_state)
     with_empty = {name: backends.get(name, {}) for name in (*backends, *old.backend_names)}
     rows = {row.key: row for row in untried_rows(with_empty, new)}
-    servers = list(_staying_servers(old, new))
+    serving = {name for name, shown in backends.items() if any(each.serves for each in shown.values())}
+    servers = list(_staying_servers(old, new, serving))
     changes = {each.key: each.address for each in _address_changes(servers, members, resolved)}
     kept_down = 0
     for server in servers:
         row = _health_row(server)
-        if server.key in changes and not server.shown.up and not _can_wait(server, backends):
+        if server.key in changes and not server.shown.up and not _can_wait(server):
             row = None
         if row and row.check != IGNORED:
             kept_down += 1
         row = _with_manual_state(row or _ramp_row(server, warm) or rows.get(server.key), server, members)
+        if server.key in members and _has_late_maintenance(server, old):
+            row = _late_maintenance_row(row or server.plain_row, server)
         row = _with_address(row, server, _answer_for(server, resolved), changes.get(server.key))
         if row:
             rows[server.key] = row
@@ -143,6 +151,8 @@ class _Server:
     endpoint: Endpoint
     old: Configuration
     new: Configuration
+    backend_serves: bool
+    """True if any server of its backend gets requests in the old process, also as a backup."""
 
     @property
     def key(self) -> ServerKey:
@@ -180,7 +190,7 @@ class _Server:
         return StateRow(*self.key, self.endpoint.port, OpState.RUNNING, HEALTHY)
 
 
-def _staying_servers(old: OldProcess, new: Configuration) -> Iterator[_Server]:
+def _staying_servers(old: OldProcess, new: Configuration, serving: Container[str] = ()) -> Iterator[_Server]:
     """Yield the servers that may have something to carry, and whose new line is certain."""
     for shown in health_rows(old.servers_state):
         lines = new.servers.get(shown.key, ())
@@ -188,7 +198,7 @@ def _staying_servers(old: OldProcess, new: Configuration) -> Iterator[_Server]:
             lines = [each for each in lines if _may_have_made(each, shown)]  # `.if` chooses as before
         line = common_definition(lines)
         if line and line.endpoint and shown.server != WAIT_SERVER:
-            server = _Server(shown, line, line.endpoint, old.config, new)
+            server = _Server(shown, line, line.endpoint, old.config, new, shown.backend in serving)
             if not (line.has_variable_endpoint and _is_misread(server)):
                 yield server
 
@@ -253,7 +263,7 @@ def _health_row(server: _Server) -> StateRow | None:
 
 def _down_row(row: StateRow, server: _Server) -> StateRow:
     """Return the row of a server that needs `rise` checks, or only one if its check was edited."""
-    if gets_fresh_start(server.key, server.old, server.new):
+    if gets_fresh_start(server.key, server.old, server.new, backend_serves=server.backend_serves):
         return row._replace(op_state=OpState.STOPPING, check=UNTRIED)
     return row._replace(op_state=OpState.DOWN)
 
@@ -322,6 +332,24 @@ def _with_manual_state(row: StateRow | None, server: _Server, members: Container
     return row._replace(admin_bits=admin_bits, check=check, weight=1, initial_weight=1)
 
 
+def _has_late_maintenance(server: _Server, old: OldProcess) -> bool:
+    """True if an operator has disabled a member's server since the last poll, so that its new line lacks that.
+
+    The daemon's own maintenance has weight 0, and one that it has seen and left out of the line is to end.
+    """
+    shown = server.shown
+    polled = old.polled.get(shown.backend, {}).get(shown.server)
+    is_disabled = bool(shown.admin_bits & FORCED_MAINT) and shown.weight > 0 and not shown.has_agent
+    is_news = polled is not None and polled.state is not AdminState.MAINT and not server.line.options.disabled
+    return is_disabled and is_news and not server.has_moved
+
+
+def _late_maintenance_row(row: StateRow, server: _Server) -> StateRow:
+    """Keep the weight of a server that was drained before, whose line has none: only with one is its state manual."""
+    weight, initial_weight = (server.shown.weight, 0) if server.line.options.weight == "0" else (1, 1)
+    return row._replace(admin_bits=FORCED_MAINT, weight=weight, initial_weight=initial_weight)
+
+
 # --- addresses of host names --------------------------------------------------------------------------------------
 
 
@@ -365,10 +393,9 @@ def _is_alive_or_set_aside(server: _Server, members: Container[ServerKey]) -> bo
     return server.is_known_up or row.op_state is OpState.STOPPING or bool(row.admin_bits & _SET_ASIDE)
 
 
-def _can_wait(server: _Server, backends: Mapping[str, Mapping[str, RunningServer]]) -> bool:
+def _can_wait(server: _Server) -> bool:
     """True if no request fails while the server awaits its checks: another one takes it, or it waits too."""
-    backend = server.shown.backend
-    return (backend, WAIT_SERVER) in server.new.servers or any(each.serves for each in backends[backend].values())
+    return server.backend_serves or (server.shown.backend, WAIT_SERVER) in server.new.servers
 
 
 def _with_address(row: StateRow | None, server: _Server, answer: Answer | None, other: str | None) -> StateRow | None:

@@ -1,8 +1,12 @@
 """Decides which servers that are down need only one passed check after a reload, and not `rise` of them. Pure.
 
 The result of a check that was edited says nothing about the new check: the edit may have undone a mistake. Such a
-server starts in the state `stopping`, as a new one does. HAProxy sends sticky clients to a stopping server, so a
-server stays down if it has any, or if a server that tracks it has.
+server starts in the state `stopping`, as a new one does. It stays down all the same:
+
+- if another server of its backend serves, also as a backup. A large `rise` may be what keeps a former writer out;
+- if it has sticky clients, whom HAProxy sends to a stopping server;
+- if a rule reads its backend, since `srv_is_up` is true for a stopping server;
+- if one of the last two holds for a server that tracks it.
 """
 
 from __future__ import annotations
@@ -12,13 +16,13 @@ from rosterd.proxy.config_text.server_definitions import Configuration, ServerDe
 from rosterd.proxy.config_text.untried_rows import can_be_untried
 
 
-def gets_fresh_start(key: ServerKey, old: Configuration, new: Configuration) -> bool:
+def gets_fresh_start(key: ServerKey, old: Configuration, new: Configuration, *, backend_serves: bool) -> bool:
     """Return whether a server that is down in the process of `old` returns with its first check under `new`."""
     before = old.servers.get(key, ())
     after = new.servers[key]
-    if not before or set(map(_check_of, before)) == set(map(_check_of, after)):
+    if backend_serves or not before or set(map(_check_of, before)) == set(map(_check_of, after)):
         return False
-    return all(each.options.check and can_be_untried(each) for each in after) and key not in new.deciding_for_sticky
+    return all(each.options.check and can_be_untried(each) for each in after) and key not in new.deciding_for_routes
 
 
 def _check_of(server: ServerDefinition) -> tuple[object, ...]:

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from rosterd.model import Address, Options, ProxyOptions, ServerKey
 from rosterd.proxy.config_text.environment import Environment, conditions_in, expanded, expanded_words, variables_in
+from rosterd.proxy.config_text.health_rules import backends_read_by_rules
 from rosterd.proxy.config_text.lines import server_names, unquoted
 from rosterd.proxy.config_text.parser import Section, sections_of
 from rosterd.proxy.runtime_api.responses import Recent, read_address
@@ -88,10 +89,12 @@ class Configuration:
         return conditions_in(self.text, self.environment)
 
     @cached_property
-    def deciding_for_sticky(self) -> frozenset[ServerKey]:
-        """The servers whose health is that of a server with sticky clients: their own, or a tracker's."""
+    def deciding_for_routes(self) -> frozenset[ServerKey]:
+        """The servers whose health decides where sticky clients or a rule's requests go: their own, or a tracker's."""
+        read = {expanded(name, self.environment) for name in backends_read_by_rules(self.text)}
+        in_read = (key for key in self.servers if key[0] in read)
         sticky = (key for key, lines in self.servers.items() if any(each.proxy.persistence for each in lines))
-        return frozenset(map(self.source_of_health, sticky))
+        return frozenset(map(self.source_of_health, chain(in_read, sticky)))
 
     def source_of_health(self, key: ServerKey) -> ServerKey:
         """Return the server at the end of a server's chain of `track`; without one, the server itself."""

@@ -7,6 +7,7 @@ passed, like one that is added at run time. Conditions:
   them out by `weight 0` or `disabled`, the new ones have to serve at once.
 - Or no server takes them now, so that no request is lost to the check. But a new service may take over the routes of
   another: its requests must be able to wait, and servers that it takes over keep serving.
+  The servers of witnesses, whose health rules only read, always wait: there, "up" would be a vote.
 - The configuration has `max-spread-checks`. Without it, HAProxy may wait a whole interval before the first check.
 - The server has a health check and a literal address. Its line does not say how it starts (`disabled`, `init-state`,
   `agent-check`, `track`), nor `fall 1`, with which it would need `rise` checks.
@@ -18,6 +19,8 @@ from collections.abc import Iterator, Mapping
 
 from rosterd.model import Address, RunningServer
 from rosterd.model.running import WAIT_SERVER
+from rosterd.proxy.config_text.environment import expanded
+from rosterd.proxy.config_text.health_rules import witness_backends
 from rosterd.proxy.config_text.lines import lines_with
 from rosterd.proxy.config_text.server_definitions import Configuration, ServerDefinition, common_definition
 from rosterd.proxy.config_text.state_rows import OpState, StateRow
@@ -33,6 +36,7 @@ def untried_rows(backends: Mapping[str, Mapping[str, RunningServer]], new: Confi
     if not any(line.words[0] == _SPREAD for line in lines_with(new.text, _SPREAD)):
         return
     in_use = {(each.address, each.port) for servers in backends.values() for each in servers.values() if each.serves}
+    witnesses = {expanded(name, new.environment) for name in witness_backends(new.text)}
     for backend, wanted in _checked_servers(new).items():
         running = backends.get(backend, {})
         rows = list(_new_rows(backend, running, wanted))
@@ -40,6 +44,8 @@ def untried_rows(backends: Mapping[str, Mapping[str, RunningServer]], new: Confi
             continue
         if any(server.serves for server in running.values()):
             can_wait = _most_stay(running, wanted)
+        elif backend in witnesses:
+            can_wait = True
         elif any(_location(server) in in_use for server in wanted.values()):
             can_wait = False
         else:

@@ -118,6 +118,7 @@ class Reloader:
         """Have HAProxy load the configuration; None if that fails. Raises `ReloadPostponed`."""
         contents = outcome.desired.contents
         self.installer.members = contents.options if contents else ()
+        self.installer.polled = self.haproxy.running.backends if self.haproxy.running else {}
         temporary = None
         if self.observer.silence.has_lost_socket:
             temporary = await self.renderer.configuration(outcome.revision, outcome.temporary_variables())

@@ -23,24 +23,13 @@ a drain.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import NamedTuple
 
 from rosterd.config.rollout import EditRollout
 from rosterd.members.table import Table
-from rosterd.model import (
-    Action,
-    AdminState,
-    Desired,
-    Running,
-    Server,
-    ServerKey,
-    SetState,
-    SetWeight,
-    Status,
-    member_of,
-)
+from rosterd.model import Action, AdminState, Running, Server, ServerKey, SetState, SetWeight, Status, member_of
 from rosterd.reconcile.journal.decision_events import log_away
 from rosterd.reconcile.journal.journal import Journal
 from rosterd.reconcile.manual.away import AwayLine, AwayServers
@@ -92,8 +81,7 @@ class ManualStates:
     def current(self) -> Mapping[ServerKey, AdminState]:
         """The states that apply to the servers of services, also those of absent members."""
         is_by_reload = self._settings.proxy.apply_mode == "reload"
-        restoring = self._worker.missed_by_reload if is_by_reload else self._worker.restoring
-        states = {**self._stored.pending, **restoring, **self._worker.shown}
+        states = {**self._stored.pending, **(self._worker.shown if is_by_reload else self._worker.all)}
         if not states:
             return {}
         revisions = self._rollout.newest, self._rollout.last_good_or_candidate
@@ -149,7 +137,7 @@ class ManualStates:
     def on_old_worker(self, taken_out: TakenOut) -> None:
         """Record a worker's last states. The reload would undo an `enable server` that came just before it."""
         self._end_enabled(taken_out.running)
-        self._worker.update_from_old_worker(taken_out, self._away.drains, self._stored.pending)
+        self._worker.update(taken_out, self._away.drains, self._stored.pending)
 
     def on_commands(self, done: Sequence[Action], before: Running, after: Running) -> None:
         """Store a `disable server` that came between the last poll and the first step of that server's removal.
@@ -207,7 +195,7 @@ class ManualStates:
             if running is not None:
                 self._stored.record_worker(running.worker, self._worker.shown)
             if settings.proxy.apply_mode == "reload":
-                self._worker.restore_only(_with_weight(self._worker.missed_by_reload, proven.desired))
+                self._worker.restore_only(())
             elif running is not None:
                 self._worker.restore_only(proven.desired.keys)
             # A state becomes pending only as its server goes, so `rosterd forget` could not end it earlier.
@@ -247,14 +235,6 @@ def _storable(states: Mapping[ServerKey, AdminState], settings: Settings) -> Map
     """Return the states that can outlast their server."""
     is_by_reload = settings.proxy.apply_mode == "reload"
     return {key: state for key, state in states.items() if state is AdminState.MAINT or not is_by_reload}
-
-
-def _with_weight(keys: Iterable[ServerKey], desired: Desired) -> Iterator[ServerKey]:
-    """Yield those of the servers that are desired, and that no tag has taken out."""
-    for service, name in keys:
-        line = desired.lines.get(service, {}).get(name)
-        if line is not None and line.weight > 0:
-            yield service, name
 
 
 def _state_in(running: Running, key: ServerKey) -> AdminState | None:

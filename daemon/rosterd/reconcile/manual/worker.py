@@ -20,18 +20,11 @@ class WorkerStates:
         """Drained servers that the daemon has put into maintenance while they were away. They count as drained."""
         self._not_manual = frozenset[ServerKey]()
         """Servers whose maintenance no operator wants: it is from a `disabled` in the file, or its state has ended."""
-        self._seen_late = frozenset[ServerKey]()
-        """Servers whose maintenance first showed as a reload replaced their worker, so that its file lacks it."""
         self._pid = 0
 
     @property
     def all(self) -> Mapping[ServerKey, AdminState]:
         return {**self.restoring, **self.shown}
-
-    @property
-    def missed_by_reload(self) -> Mapping[ServerKey, AdminState]:
-        """The maintenance that is being restored because an operator set it between a poll and a reload."""
-        return {key: state for key, state in self.restoring.items() if key in self._seen_late}
 
     def update(
         self, taken_out: TakenOut, away_drains: Collection[ServerKey] = (), stored: Collection[ServerKey] = ()
@@ -55,14 +48,6 @@ class WorkerStates:
         self.shown = shown
         self._pid = taken_out.running.pid
 
-    def update_from_old_worker(
-        self, taken_out: TakenOut, away_drains: Collection[ServerKey], stored: Collection[ServerKey]
-    ) -> None:
-        """Record what a worker showed just before its reload, and which maintenance no poll had found."""
-        polled = self.shown
-        self.update(taken_out, away_drains, stored)
-        self._seen_late |= {key for key, state in self.shown.items() - polled.items() if state is AdminState.MAINT}
-
     def disown(self, keys: Collection[ServerKey]) -> None:
         """End the states of these servers, although HAProxy has them in maintenance until they are removed."""
         self._not_manual = self._not_manual.union(keys)
@@ -74,7 +59,6 @@ class WorkerStates:
         if self.restoring:
             wanted = frozenset(desired)
             self.restoring = {key: state for key, state in self.restoring.items() if key in wanted}
-        self._seen_late = self._seen_late.intersection(self.restoring)
 
 
 def _without(states: Mapping[ServerKey, AdminState], keys: Collection[ServerKey]) -> dict[ServerKey, AdminState]:

@@ -21,6 +21,7 @@ from rosterd.config.revision import is_of_revision
 from rosterd.config.rollout import EditRollout
 from rosterd.model import (
     Action,
+    AdminState,
     Desired,
     HostChange,
     LineChange,
@@ -137,9 +138,26 @@ def is_trial_by_reload(inputs: PlannerInput) -> bool:
 def differences_left(desired: Desired, running: Running) -> tuple[Reason, ...]:
     """Return how a worker that has just loaded the desired configuration differs from it."""
     shown, _ = _without_omitted(desired)
-    plan = compare(without_manual_drains(shown), running, None)
+    in_file = without_manual_drains(shown)
+    plan = compare(in_file, _without_late_maintenance(running, in_file), None)
     plan = _with_reasons(plan, tuple(misplaced_backups(shown, running)))
     return plan.reasons if isinstance(plan, Reload) else ()
+
+
+def _without_late_maintenance(running: Running, in_file: Desired) -> Running:
+    """Maintenance that is in no line is an operator's, from just before or after the reload. It is no failure."""
+    backends = dict(running.backends)
+    for service, lines in in_file.lines.items():
+        servers = backends.get(service, {})
+        late = {
+            name: replace(each, state=AdminState.READY, weight=lines[name].weight)
+            for name, each in servers.items()
+            if each.state is AdminState.MAINT and name in lines and lines[name].state is not AdminState.MAINT
+            if not each.disabled_in_file
+        }
+        if late:
+            backends[service] = {**servers, **late}
+    return replace(running, backends=backends)
 
 
 def _plan_servers(

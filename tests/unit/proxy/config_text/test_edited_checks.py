@@ -18,9 +18,9 @@ backend app
 CORRECTED = TEXT.replace("/broken", "/health")
 
 
-def rows(old, new, op_state):
+def rows(old, new, op_state, beside=()):
     shown = DOWN | {"be_name": "app", "srv_op_state": str(op_state), "srvrecord": "-"}
-    process = OldProcess(Configuration(old), answer(shown))
+    process = OldProcess(Configuration(old), answer(shown, *(shown | each for each in beside)))
     return list(carried_state(process, Configuration(new), (), {}).rows.values())
 
 
@@ -77,6 +77,35 @@ def test_interval_counts_where_it_is_the_timeout():
 )
 def test_server_that_sticky_clients_would_reach_stays_down(lines):
     assert state_after(f"{CORRECTED}    {lines}\n") is OpState.DOWN
+
+
+@pytest.mark.parametrize(
+    ("lines", "state"),
+    [
+        ("frontend www\n    use_backend app if { srv_is_up(app/a) }", OpState.DOWN),
+        ("http-request deny if { nbsrv lt 1 }", OpState.DOWN),
+        ("backend other\n    acl up nbsrv gt 0\n    server b 192.0.2.1:81 track app/a", OpState.DOWN),
+        ("backend other\n    acl up nbsrv gt 0", OpState.STOPPING),
+        ("http-request deny if { var(txn.service),nbsrv lt 1 }", OpState.STOPPING),
+    ],
+)
+def test_server_whose_health_a_rule_reads_stays_down(lines, state):
+    assert state_after(f"{CORRECTED}    {lines}\n") is state
+
+
+@pytest.mark.parametrize(
+    ("other", "state"),
+    [
+        ({"srv_name": "b", "srv_op_state": "2"}, OpState.DOWN),
+        ({"srv_name": "b", "srv_op_state": "0"}, OpState.STOPPING),
+        ({"srv_name": "b", "srv_op_state": "2", "srv_uweight": "0"}, OpState.STOPPING),
+        ({"srv_name": "b", "srv_op_state": "2", "be_name": "other"}, OpState.STOPPING),
+        ({"srv_name": "rosterd:wait", "srv_op_state": "2"}, OpState.STOPPING),
+    ],
+)
+def test_server_stays_down_while_another_one_of_its_backend_serves(other, state):
+    [row] = rows(TEXT, CORRECTED, op_state=0, beside=[other])
+    assert row.op_state is state
 
 
 @pytest.mark.parametrize("options", ["init-state fully-down", "agent-check agent-port 9", "fall 1"])

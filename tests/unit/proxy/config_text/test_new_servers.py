@@ -124,3 +124,17 @@ def test_new_service_whose_requests_can_wait_has_rows_unless_its_servers_are_in_
 
 def test_servers_of_a_new_service_serve_at_once_if_requests_cannot_wait() -> None:
     assert new_server_rows({}, text("server new 192.0.2.2:80 check")) == ""
+
+
+@pytest.mark.parametrize(
+    ("heading", "route", "waits"),
+    [
+        ("backend votes", "", True),
+        ("backend votes", "use_backend votes if has_votes", False),
+        ("backend votes", "default_backend votes", False),
+        ("listen votes", "", False),
+    ],
+)
+def test_new_backend_of_witnesses_waits_for_its_checks(heading, route, waits):
+    configuration = text(OLD, "frontend www", "acl has_votes nbsrv(votes) gt 0", route, heading, OLD)
+    assert ("votes" in rows(configuration, running_server("old"))) is waits
