@@ -86,6 +86,7 @@ from rosterd.reconcile.decide.claims_file import ClaimsFile
 from rosterd.reconcile.plan.diff import PlanningContext
 from rosterd.reconcile.plan.planner import PlannerInput, next_plan
 from rosterd.reconcile.plan.running_config import find_config, template_servers_of
+from rosterd.reconcile.state.drain_deadline import DrainDeadline
 from rosterd.services.blocks import DeclaredService
 from rosterd.services.claims import Claims
 from rosterd.services.liveness import only_connecting
@@ -411,7 +412,7 @@ def _situation(revision: ConfigRevision, desired: Desired, running: Running, sta
         facts=revision.facts,
         running=running,
         running_config=find_config(texts, running, template_servers_of(desired, running, revision)),
-        context=PlanningContext(_NOW, departed=departed),
+        context=PlanningContext(_NOW, DrainDeadline.of(revision), departed),
         on_trial=running.structure != "" and not is_of_revision(desired.structure, running.structure),
         left=frozenset(Reason(ReasonKind(row["kind"]), row["detail"]) for row in left),
     )

@@ -169,8 +169,8 @@ async def test_leave_of_a_disabled_machine_is_no_drift(fleet):
 async def test_old_workers_close_the_sessions_of_an_away_server(fleet):
     await fleet.leave_with("drain")
     report = fleet.report
-    assert gone_members(report.table.entries.values(), report.running, report.now) == set()
-    assert gone_members(report.table.entries.values(), report.running, report.now, report.away) == {"web-1"}
+    assert gone_members(report.table.entries.values(), report.running) == {}
+    assert gone_members(report.table.entries.values(), report.running, report.away).keys() == {"web-1"}
 
 
 @pytest.mark.parametrize("step", ["leave", "forget"])

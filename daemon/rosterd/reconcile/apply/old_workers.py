@@ -21,6 +21,7 @@ from rosterd.proxy.runtime_api.master import SHOW_SESSIONS, Session, by_master, 
 from rosterd.proxy.runtime_api.stats import SHOW_SERVICES, figures_in
 from rosterd.reconcile.manual.states import ManualStates
 from rosterd.reconcile.state.decisions import Decisions
+from rosterd.reconcile.state.drain_deadline import DrainDeadline
 from rosterd.reconcile.state.haproxy import HAProxyState
 from rosterd.reconcile.state.membership import Membership
 from rosterd.system.event_loop import pause
@@ -35,15 +36,15 @@ MAX_COMMANDS = 50
 
 
 def gone_members(
-    entries: Iterable[Entry], running: Running | None, before: float, away: Container[ServerKey] = ()
-) -> frozenset[str]:
-    """Return the members that have not been alive since `before`, and have at most `away` servers in the worker."""
+    entries: Iterable[Entry], running: Running | None, away: Container[ServerKey] = ()
+) -> dict[str, float]:
+    """Return since when each member has not been alive, if it has at most `away` servers in the worker."""
     if running is None:
-        return frozenset()
-    names = frozenset(each.name for each in entries if each.status is not Status.ALIVE and each.since <= before)
+        return {}
+    present = set[str]()
     for service, servers in running.backends.items():
-        names -= members_of(name for name in servers if (service, name) not in away)
-    return names
+        present |= members_of(name for name in servers if (service, name) not in away)
+    return {each.name: each.since for each in entries if each.status is not Status.ALIVE and each.name not in present}
 
 
 def members_past_deadline(
@@ -55,10 +56,12 @@ def members_past_deadline(
     clock: Callable[[], float],
 ) -> frozenset[str]:
     """Return the members whose time to finish their requests is over."""
-    before = clock() - rollout.last_good_or_candidate.settings.proxy.drain_timeout_s
-    gone = gone_members(membership.table.entries.values(), haproxy.running, before, manual.away)
+    deadline = DrainDeadline.of(rollout.last_good_or_candidate)
+    gone = gone_members(membership.table.entries.values(), haproxy.running, manual.away)
     # A failed member serves during its hold, so its time begins only when that ends.
-    return gone - {name for name, at in decisions.dropped_at.items() if at > before}
+    began = {name: max(since, decisions.dropped_at.get(name, since)) for name, since in gone.items()}
+    now = clock()
+    return frozenset(name for name, since in began.items() if deadline.has_passed(since, now))
 
 
 class OldWorkers:

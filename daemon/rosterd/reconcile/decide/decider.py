@@ -36,6 +36,7 @@ from rosterd.reconcile.journal.decision_events import log_check_intervals, log_d
 from rosterd.reconcile.manual.states import ManualStates
 from rosterd.reconcile.state.agent import AgentState
 from rosterd.reconcile.state.decisions import Decisions, dropped_members
+from rosterd.reconcile.state.drain_deadline import DrainDeadline
 from rosterd.reconcile.state.haproxy import HAProxyState
 from rosterd.reconcile.state.membership import Membership
 from rosterd.reconcile.state.outcome import Goal, Outcome, next_decision
@@ -186,8 +187,8 @@ class Decider:
         decisions = self._decisions
         if dropped := dropped_members(decisions.served, outcome.decision.lines):
             now = self._clock()
-            before = now - outcome.revision.settings.proxy.drain_timeout_s
-            recent = {name: at for name, at in decisions.dropped_at.items() if at > before}
+            deadline = DrainDeadline.of(outcome.revision)
+            recent = {name: at for name, at in decisions.dropped_at.items() if not deadline.has_passed(at, now)}
             decisions.dropped_at = recent | dict.fromkeys(dropped, now)
 
     def _inputs(self, revision: ConfigRevision, now: float) -> tuple[ConfigRevision, PolicyInput]:

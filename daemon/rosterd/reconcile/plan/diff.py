@@ -66,6 +66,7 @@ from rosterd.proxy.runtime_api.actions import MAX_OPTIONS
 from rosterd.reconcile.checks.own_checks import MIN_BURST, OwnChecks, Verdict
 from rosterd.reconcile.plan import probes
 from rosterd.reconcile.plan.dirty_set import DirtySet
+from rosterd.reconcile.state.drain_deadline import DrainDeadline
 from rosterd_node.shared.server_keywords import is_any_on, is_on
 
 MAX_SLICED_SHARE = 0.1
@@ -85,7 +86,7 @@ class PlanningContext:
     """What a runtime step depends on besides desired and running state. Times are monotonic seconds."""
 
     now: float = 0.0
-    drain_s: float = 0.0
+    deadline: DrainDeadline = field(default_factory=DrainDeadline)
     departed: Mapping[ServerKey, float] = field(default_factory=dict)
     """Since when each undesired or away server gets no new requests."""
     may_serve_queue: Mapping[ServerKey, float] = field(default_factory=dict)
@@ -443,7 +444,7 @@ class RuntimeStep:
         left_at = self._context.may_serve_queue.get((service, server.name))
         if left_at is None or not server.serves:
             return False
-        if self._context.now >= left_at + self._context.drain_s:  # under steady load, a queue never ends
+        if self._context.deadline.has_passed(left_at, self._context.now):  # under steady load, a queue never ends
             return False
         may_have_queue = self._running.queued.get(service) != 0  # it is read only from now on
         return may_have_queue and not self._has_successor(backend)
@@ -461,7 +462,7 @@ class RuntimeStep:
     def _is_past_deadline(self, service: str, name: str) -> bool:
         context = self._context
         departed_at = context.departed.get((service, name), context.now)
-        return context.now >= departed_at + context.drain_s
+        return context.deadline.has_passed(departed_at, context.now)
 
     def _away_step(self, service: str, server: Server, found: RunningServer, *, by_maintenance: bool) -> None:
         """Take the next step of a removal, but keep the server and its weight."""

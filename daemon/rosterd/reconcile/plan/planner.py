@@ -58,6 +58,7 @@ from rosterd.reconcile.plan.diff import NAMES_SHOWN, PlanningContext, compare, s
 from rosterd.reconcile.plan.running_config import RunningConfig, config_of, find_config, template_servers_of
 from rosterd.reconcile.plan.survivors import Survivors
 from rosterd.reconcile.plan.transitions import Transitions
+from rosterd.reconcile.state.drain_deadline import DrainDeadline
 from rosterd.reconcile.state.membership import Membership
 from rosterd.reconcile.state.outcome import Goal, Outcome
 from rosterd.services.route_map import RULES, steered_services
@@ -176,7 +177,6 @@ def _plan_servers(
         alpn_checks = AlpnChecks(running, inputs.running_config)
         context = replace(
             inputs.context,
-            drain_s=proxy.drain_timeout_s,
             check_s=proxy.health_check_spread_s + CHECK_LATE_S,
             closed=closed,
             awaited=_awaiting_static(desired, running) if reasons else frozenset(),
@@ -571,6 +571,7 @@ class Planner:
         transitions = self.transitions
         context = PlanningContext(
             now,
+            deadline=DrainDeadline.of(outcome.revision),
             departed=transitions.departed,
             may_serve_queue={key: since for key, since in transitions.unwanted.items() if outcome.may_serve_queue(key)},
             unchecked=transitions.unchecked,

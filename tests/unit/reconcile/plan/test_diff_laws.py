@@ -38,6 +38,7 @@ from rosterd.model import (
 from rosterd.model.running import Probe, ProbeResult
 from rosterd.reconcile.plan.diff import PlanningContext, compare, is_settled
 from rosterd.reconcile.plan.transitions import Transitions
+from rosterd.reconcile.state.drain_deadline import DrainDeadline
 from tests.support.desired import parsed_desired
 
 READY, DRAIN, MAINT = AdminState.READY, AdminState.DRAIN, AdminState.MAINT
@@ -183,7 +184,8 @@ class Daemon:
         """Read the running state, make a plan and carry it out."""
         running, now = self.proxy.shows(with_sessions=bool(self.transitions.departed)), self.proxy.now
         self.transitions.update_from(self.goal, running, now)
-        means = PlanningContext(now, DRAIN_S, self.transitions.departed, self.transitions.unchecked, check_s=CHECK_S)
+        deadline = DrainDeadline(DRAIN_S)
+        means = PlanningContext(now, deadline, self.transitions.departed, self.transitions.unchecked, check_s=CHECK_S)
         plan = compare(self.goal, running, means)
         actions = plan.actions if isinstance(plan, Runtime | Reload) else ()
         self.watch(actions, running)
@@ -362,7 +364,7 @@ def test_plan_is_settled_exactly_when_all_wanted_servers_are_as_desired(
     proxy: Proxy, wanted: dict[str, list[Server]]
 ) -> None:
     """Other servers may still be on their way out then."""
-    plan = compare(desired(wanted), proxy.shows(with_sessions=True), PlanningContext(0.0, DRAIN_S))
+    plan = compare(desired(wanted), proxy.shows(with_sessions=True), PlanningContext(0.0, DrainDeadline(DRAIN_S)))
     assert isinstance(plan, Nothing | Runtime)
     is_there = as_it_should_be(wanted).items() <= as_it_is(proxy).items()
     acts = isinstance(plan, Runtime) and bool(plan.actions)

@@ -41,6 +41,7 @@ from rosterd.model.running import WAIT_SERVER, CheckFailure, Probe, ProbeResult
 from rosterd.proxy.runtime_api.actions import lines_of
 from rosterd.reconcile.plan.diff import PlanningContext, compare, is_settled, max_additions, state_in_haproxy
 from rosterd.reconcile.plan.probes import LARGE_BACKEND
+from rosterd.reconcile.state.drain_deadline import DrainDeadline
 from tests.support.desired import parsed_desired
 
 DRAIN_S = 30.0
@@ -87,7 +88,7 @@ def waits(plan: Plan) -> list[tuple[str, str]]:
 
 def departed(number: int, since: float) -> PlanningContext:
     """Return the means at 100 s, with a server that has been on its way out since this time."""
-    return PlanningContext(100.0, DRAIN_S, {("nodes", f"web-{number}"): since})
+    return PlanningContext(100.0, DrainDeadline(DRAIN_S), {("nodes", f"web-{number}"): since})
 
 
 def test_plan_that_only_waits_does_not_act() -> None:
@@ -101,7 +102,7 @@ def test_plan_that_only_waits_does_not_act() -> None:
 
 # --- sticky cookies ---------------------------------------------------------------------------------------------
 
-COOKIES = PlanningContext(100.0, DRAIN_S, cookies={"nodes"})
+COOKIES = PlanningContext(100.0, DrainDeadline(DRAIN_S), cookies={"nodes"})
 
 
 @pytest.mark.parametrize(
@@ -117,7 +118,7 @@ COOKIES = PlanningContext(100.0, DRAIN_S, cookies={"nodes"})
     ids=["member", "static", "wait server", "down", "drains too", "leaves too"],
 )
 def test_leaver_with_sticky_clients_goes_into_maintenance_while_another_server_stays(other, wanted, is_taken_out):
-    context = PlanningContext(100.0, DRAIN_S, facts={"nodes": BackendFacts(leaves_by_maintenance=True)})
+    context = PlanningContext(100.0, DrainDeadline(DRAIN_S), facts={"nodes": BackendFacts(leaves_by_maintenance=True)})
     goal, static = desired(*wanted), dict.fromkeys([("nodes", "static"), ("nodes", WAIT_SERVER)])
     goal = replace(goal, contents=replace(goal.contents, template_servers=static))
     planned = actions(compare(goal, running(other, shown(server(2))), context))

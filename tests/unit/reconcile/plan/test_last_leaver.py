@@ -8,6 +8,7 @@ import pytest
 from rosterd.model import AdminState, Backend, Desired, Running, RunningServer, SetWeight
 from rosterd.reconcile.plan.diff import PlanningContext, compare
 from rosterd.reconcile.plan.transitions import Transitions
+from rosterd.reconcile.state.drain_deadline import DrainDeadline
 
 KEY = "nodes", "web"
 DRAIN_S = 30.0
@@ -18,7 +19,7 @@ SERVING = RunningServer("web", 1, IPv4Address("10.0.0.1"), 80, 100, AdminState.R
 def actions(transitions, now, queued, server=SERVING):
     running = Running("2.6", 1, "digest", {"nodes": {"web": server}}, {KEY: 1}, queued=queued)
     transitions.update_from(NO_SERVER, running, now)
-    context = PlanningContext(now, DRAIN_S, transitions.departed, may_serve_queue=transitions.unwanted)
+    context = PlanningContext(now, DrainDeadline(DRAIN_S), transitions.departed, may_serve_queue=transitions.unwanted)
     return compare(NO_SERVER, running, context).actions
 
 
