@@ -237,7 +237,7 @@ groups:
           severity: warning
         annotations:
           summary: 'sessions were cut'
-          description: '{{ $value }} had not finished at the end of proxy.drain_timeout_s.'
+          description: '{{ $value }} had not finished in time.'
           runbook: docs/guide/troubleshooting.md#sessions-are-cut
       - alert: RosterdReconcileFails
         expr: increase(rosterd_reconcile_errors_total[15m]) > 0

@@ -514,7 +514,7 @@ tests:
               job: rosterd
             exp_annotations:
               summary: 'sessions were cut'
-              description: '4 had not finished at the end of proxy.drain_timeout_s.'
+              description: '4 had not finished in time.'
               runbook: 'docs/guide/troubleshooting.md#sessions-are-cut'
   - interval: 1m
     input_series:

@@ -95,7 +95,7 @@ def troubled() -> Json:
     manual = server("web-9", state="drain", manual_state="drain", address="2001:db8::1")
     nodes: dict[str, Any] = {
         **{name: value for name, value in status["services"][0].items() if name != "states"},  # a server is added
-        "leaving": [{"name": "web-0", "leaving_for_s": 3.5, "sessions": 2}],
+        "leaving": [{"name": "web-0", "leaving_for_s": 3.5, "sessions": 2, "finishing": False}],
     }
     return {
         **status,

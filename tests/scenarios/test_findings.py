@@ -21,7 +21,7 @@ from tests.support.rendering import extending
 OF_SERVERS = {
     *("repeated-write", "second-writer", "unequal-weights", "different-options", "different-port", "fixed-use-server"),
     *("server-host-name", "tag-without-default", "missing-cookie", "drain-cuts-requests", "unstable-hash"),
-    *("join-reloads", "no-connection-reuse", "no-health-check", "join-empties-table", "leave-cuts-long-requests"),
+    *("join-reloads", "no-connection-reuse", "no-health-check", "join-empties-table"),
 }
 OF_FACTS = {"leave-fails-requests", "static-weights", "contradicted-setting"}
 OF_OTHER_LINES = {

@@ -99,7 +99,9 @@ SCENES: dict[str, Json] = {
     "no servers": site("empty"),
     "no members": site("vacant", forgotten_in_s=60.0),
     "no weight": site("weightless", UP, serving=0),
-    "only leaving": site("leaving", leaving=[{"name": "old-2", "leaving_for_s": 3.0, "sessions": 1}]),
+    "only leaving": site(
+        "leaving", leaving=[{"name": "old-2", "leaving_for_s": 3.0, "sessions": 1, "finishing": False}]
+    ),
     "only unchecked": site("unchecked", server("new-2", up=None), serving=1),
     "no auth server": site("wiki", UP, missing_auth_server="login"),
     "too few": site("pair", UP, min_servers=2),

@@ -800,6 +800,8 @@ class Leaving(TypedDict):
     """Seconds since the server ceased to receive new requests."""
     sessions: Annotated[int | None, VOLATILE]
     """Requests that the server still has; null until they are counted."""
+    finishing: bool
+    """Whether it is past the drain deadline, gets no request of any client, and only finishes those that it has."""
 
 
 @final

@@ -412,7 +412,12 @@ def _leaving(
     """Return the servers that are being removed and that HAProxy still has."""
     running = report.running.backends.get(service, {}) if report.running else {}
     return [
-        {"name": name, "leaving_for_s": report.age_s(since), "sessions": _unfinished(report, reading, service, name)}
+        {
+            "name": name,
+            "leaving_for_s": report.age_s(since),
+            "sessions": _unfinished(report, reading, service, name),
+            "finishing": (service, name) in report.planned.finishing,
+        }
         for name, since in departed
         if name in running
     ]

@@ -219,7 +219,16 @@ def is_down(service: schema.Service) -> bool:
     if service.get("serving") is not None:
         return bool(service["serving"] == 0)
     states = states_in(service)
-    return not (service["leaving"] or states["up"] or states[UNKNOWN_STATE])
+    return not (has_serving_leaver(service) or states["up"] or states[UNKNOWN_STATE])
+
+
+def has_serving_leaver(service: schema.Service) -> bool:
+    """True if a server that is being removed may still get requests."""
+    return any(not row.get("finishing") for row in service["leaving"])
+
+
+def _leaving_state(row: AnyRow) -> str:
+    return "finishing" if row.get("finishing") else "leaving"
 
 
 def has_too_few(service: schema.Service) -> bool:
@@ -321,7 +330,7 @@ class Search:
     def finds(self, row: AnyRow, service: str) -> bool:
         if not self.words:
             return True
-        state = "leaving" if "leaving_for_s" in row else state_of(row)[0]
+        state = _leaving_state(row) if "leaving_for_s" in row else state_of(row)[0]
         line = f"{service} {row['name']} {row.get('address')}:{row.get('port')} {state} {row.get('down_reason', '')}"
         return all(word in line.lower() for word in self.words)
 
@@ -447,7 +456,7 @@ def _server_line(row: AnyRow, up: Sequence[ServerRow], *, is_static: bool) -> Se
         leaving = cast("schema.Leaving", row)
         since = duration(leaving["leaving_for_s"])
         active = _figure(leaving["sessions"])
-        return ServerLine(row["name"], "", "leaving", Mood.OUT, "", "0", since, active, UNKNOWN, UNKNOWN)
+        return ServerLine(row["name"], "", _leaving_state(row), Mood.OUT, "", "0", since, active, UNKNOWN, UNKNOWN)
     state, mood = state_of(row)
     if mood is Mood.GOOD and row.get("weight_reason") == "ejected":
         state = "ejected"

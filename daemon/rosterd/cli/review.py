@@ -15,7 +15,6 @@ from rosterd.config.review.host_names import fatal_names, moving_slots, needed_n
 from rosterd.config.review.idle_connections import lasting_idle_connections
 from rosterd.config.review.join_reloads import join_reloads
 from rosterd.config.review.kinds import Kind
-from rosterd.config.review.long_requests import cut_long_requests
 from rosterd.config.review.lost_values import lost_values, samples_with
 from rosterd.config.review.old_lines import differences
 from rosterd.config.review.overridden_lines import overridden_description, overridden_json_log
@@ -177,7 +176,6 @@ def _of_text(
     with_members = [proxy for proxy, service in _with_services(proxies, revision) if service.match]
     for proxy in with_members:
         yield from unchecked_members(proxy)
-    yield from cut_long_requests(with_members, revision.template, settings.proxy)
     if sampled.contents and joined.contents:
         yield from overridden_description(sampled.contents)
     of_joins = list(_of_joins(revision, proxies, sampled, joined, version))

@@ -44,7 +44,7 @@ from rosterd.proxy.referenced_files.store import Store
 from rosterd.proxy.referenced_files.tracker import FileTracker
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket
-from rosterd.reconcile.apply.old_workers import OldWorkers, members_past_deadline
+from rosterd.reconcile.apply.old_workers import OldWorkers, Overdue, members_past_deadline
 from rosterd.reconcile.assembly import ControlLoop, Dependencies
 from rosterd.reconcile.decide.claims_file import ClaimsFile
 from rosterd.reconcile.decide.guard_file import GuardFile
@@ -189,21 +189,21 @@ def build_control(deps: Dependencies) -> Control:
 
 def build_old_workers(proxy: ProxySettings, loop: ControlLoop, metrics: Metrics) -> OldWorkers:
     """Build the part that ends old workers, by the settings that HAProxy was last proven to run."""
+
+    def overdue() -> Overdue:
+        out = {*loop.manual.away, *loop.planner.planned.finishing}
+        revision = loop.rollout.last_good_or_candidate
+        return members_past_deadline(
+            loop.membership, loop.haproxy.running, loop.decisions, out, revision, time.monotonic()
+        )
+
     return OldWorkers(
         master=Master(HAProxySocket(proxy.master_socket, proxy.socket_timeout_s), proxy.reload_timeout_s),
         stops=lambda: loop.rollout.last_good_or_candidate.earlier_stops(),  # noqa: PLW0108  the revision changes
         worker=lambda: loop.haproxy.running.pid if loop.haproxy.running else None,
         metrics=metrics,
         clock=time.monotonic,
-        gone=partial(
-            members_past_deadline,
-            loop.membership,
-            loop.haproxy,
-            loop.decisions,
-            loop.manual,
-            loop.rollout,
-            time.monotonic,
-        ),
+        gone=overdue,
     )
 
 

@@ -7,7 +7,7 @@ from enum import Enum
 from typing import Literal, TypeAlias
 
 from rosterd.model.member import Address, AdminState
-from rosterd.model.server import LineChange, Server
+from rosterd.model.server import LineChange, Server, ServerKey
 
 
 class ReasonKind(Enum):
@@ -216,6 +216,7 @@ OWN_CHECK = "its first check, by rosterd"
 REPLACEMENT = "another server to take its traffic"
 NEXT_STEP = "the next step"
 QUEUE = "the requests in the backend's queue"
+LAST_REQUESTS = "its last requests"
 """Values of `Wait.what` that other stages look for."""
 
 
@@ -284,6 +285,7 @@ class Planned:
 
     `left` are differences that the plan does not remove, and `ineffective` those of them that survived a reload.
     `lines` is the diff of the configurations. `meanwhile` is the step by the last good revision while a reload waits.
+    `finishing` are the servers that are past the drain deadline, and stay in maintenance only for their HTTP requests.
     """
 
     plan: Plan | None
@@ -291,3 +293,4 @@ class Planned:
     ineffective: tuple[Reason, ...] = ()
     lines: tuple[LineChange, ...] = ()
     meanwhile: Plan = field(default_factory=Nothing)
+    finishing: frozenset[ServerKey] = frozenset()

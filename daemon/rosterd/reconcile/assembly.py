@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Collection, Coroutine, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -144,6 +144,9 @@ class ControlLoop:
 
     def _leaving(self) -> Mapping[ServerKey, float]:
         return self.planner.transitions.departed
+
+    def _draining(self) -> Collection[ServerKey]:
+        return self.planner.transitions.departed.keys() - self.planner.planned.finishing
 
     def _build_shared_parts(self) -> None:
         deps = self._deps
@@ -380,7 +383,7 @@ class ControlLoop:
             polls=self.polls,
             wakeup=self.wakeup,
             poll_now=self.observe.poll_now,
-            leaving=self._leaving,
+            draining=self._draining,
             on_stored_config=self.follow_ups.start_from,
             record=deps.record,
         )

@@ -412,8 +412,8 @@ class ServiceSettings(Section):
     )
     hard_stop_after_s: PositiveSeconds | None = Field(
         None,
-        description="Time that the service's requests have to finish after a reload. Set it for long requests, such as "
-        "WebSockets and downloads; the default is `proxy.hard_stop_after_s`",
+        description="Time that the service's requests have to finish after a reload or a leave. Set it for long "
+        "requests, such as WebSockets and downloads; the default is `proxy.hard_stop_after_s`",
     )
     check: Annotated[CheckSettings, READABLE] = CheckSettings()
     port: Annotated[int, PUBLIC] = Field(

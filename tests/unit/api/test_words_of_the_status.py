@@ -112,7 +112,7 @@ class TestTroubles:
         status = quiet(service("nodes", *rows), service("cache", server("d")))
         first = verdict_of(status)["problems"][0]
         assert (first["kind"], first["subject"], first["urgent"]) == ("not serving", "nodes", True)
-        leaving = [{"name": "web-0", "leaving_for_s": 3.5, "sessions": 2}]
+        leaving = [{"name": "web-0", "leaving_for_s": 3.5, "sessions": 2, "finishing": False}]
         assert not [each for each in shown_in(quiet(service("nodes", *rows, leaving=leaving))) if each.urgent]
 
     def test_static_server_in_place_of_members_is_a_warning(self) -> None:
@@ -255,7 +255,7 @@ class TestServices:
 
     def test_leaving_servers_are_listed(self) -> None:
         """Each has the number of its unfinished requests."""
-        leaving = [{"name": "web-0", "leaving_for_s": 3.5, "sessions": 2}]
+        leaving = [{"name": "web-0", "leaving_for_s": 3.5, "sessions": 2, "finishing": False}]
         lines = lines_of(service("nodes", server("web-1"), leaving=leaving))
         assert [line.name for line in lines.servers] == ["web-0", "web-1"]
         assert lines.state == "healthy"

@@ -67,7 +67,7 @@ def test_unprintable_characters_are_escaped(
 def test_status_begins_with_verdict_problems_and_servers(capsys: pytest.CaptureFixture[str]) -> None:
     """Ages have a readable unit, and servers that are down come first."""
     rows = server("web-1", health_age_s=90_061), server("web-2", up=False, check="L4CON"), server("web-3", up=None)
-    leaving = [{"name": "web-0", "leaving_for_s": 3.5, "sessions": 2}]
+    leaving = [{"name": "web-0", "leaving_for_s": 3.5, "sessions": 2, "finishing": False}]
     by_hand = server("web-4", state="drain", weight=0, manual_state="drain", address="2001:db8::1")
     print_status({**quiet(service("nodes", *rows, by_hand, leaving=leaving)), "uptime_s": 90_061.0})
     lines = [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]

@@ -4,13 +4,10 @@ import re
 
 import pytest
 
-from rosterd.config.review.long_requests import cut_long_requests
 from rosterd.config.review.server_lines import unchecked_members
 from rosterd.config.review.stick_tables import emptied_tables
-from rosterd.config.template import Template
 from rosterd.config.template_variables import SAMPLES
 from rosterd.proxy.config_text.proxies import proxies_in
-from rosterd.settings import ProxySettings
 from tests.support.packages import TREE
 
 MEMBER = f"server {SAMPLES[0].name} 192.0.2.1:80"
@@ -83,28 +80,3 @@ def test_remedy_for_one_writer_has_the_lines_of_the_example_and_ends_the_finding
 def test_loop_needs_a_check_or_a_tracked_server(lines, ids):
     (proxy,) = proxies_in(f"backend web\n{lines}\n")
     assert [finding.kind.id for finding in unchecked_members(proxy)] == ids
-
-
-@pytest.mark.parametrize(
-    ("timeout", "lines", "keys", "advised"),
-    [
-        ("1h", MEMBER, {}, ["3600"]),
-        ("61000", MEMBER, {}, ["61"]),
-        ("7d", MEMBER, {}, ["86400"]),
-        ("5s", f"timeout server 2m # uploads\n{MEMBER}", {}, ["120"]),
-        ("1m", MEMBER, {}, []),
-        ("1h", MEMBER, {"drain_timeout_s": 30}, []),
-        ("1h", f"timeout server 5s\n{MEMBER}", {}, []),
-        ("1h", f"mode tcp\n{MEMBER}", {}, []),
-        ("1h", "server fixed 192.0.2.9:80", {}, []),
-    ],
-)
-def test_long_timeout_of_an_http_loop_needs_a_drain_timeout(timeout, lines, keys, advised):
-    text = f"defaults\nmode http\ntimeout server {timeout}\nbackend web\n{lines}\n"
-    found = cut_long_requests(proxies_in(text), Template("t.j2", text), ProxySettings(**keys))
-    assert [re.search(r"proxy\.drain_timeout_s = (\d+)", each.remedy)[1] for each in found] == advised
-
-
-def test_timeout_of_a_shipped_fragment_is_not_the_operators():
-    proxies = proxies_in(f"backend web\nmode http\ntimeout server 65000ms\n{MEMBER}\n")
-    assert list(cut_long_requests(proxies, Template("t.j2", "timeout server 5s\n"), ProxySettings())) == []

@@ -177,8 +177,12 @@ async def test_old_workers_close_the_sessions_of_an_away_server(fleet):
 async def test_time_in_old_workers_begins_when_a_member_stops_serving(fleet, step):
     parts = fleet.parts
     drain_s = parts.rollout.last_good_or_candidate.settings.proxy.drain_timeout_s
-    states = parts.membership, parts.haproxy, parts.decisions, parts.manual, parts.rollout
-    past_deadline = partial(members_past_deadline, *states, lambda: fleet.balancer.loop.now)
+
+    def past_deadline():
+        states = parts.membership, parts.haproxy.running, parts.decisions, parts.manual.away
+        revision = parts.rollout.last_good_or_candidate
+        return members_past_deadline(*states, revision, fleet.balancer.loop.now).passed_s.keys()
+
     if step == "leave":
         await fleet.gossip(0.0, status="left")
     else:

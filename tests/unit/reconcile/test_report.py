@@ -293,7 +293,8 @@ class TestStatus:
         counted = replace(going, running=replace(report.running, sessions={("nodes", "web-1"): 4}))
         shown = [status_answer(going, TRAFFIC), status_answer(counted), status_answer(going)]
         assert [status["services"][0]["leaving"] for status in shown] == [
-            [{"name": "web-1", "leaving_for_s": 2.0, "sessions": sessions}] for sessions in (9, 4, None)
+            [{"name": "web-1", "leaving_for_s": 2.0, "sessions": sessions, "finishing": False}]
+            for sessions in (9, 4, None)
         ]
 
     @pytest.mark.parametrize(

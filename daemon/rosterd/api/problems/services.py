@@ -54,7 +54,7 @@ def _fallback(service: schema.Service) -> Problem | None:
 def _outage(service: schema.Service, untagged: Sequence[str], *, has_fallback: bool) -> Iterator[Problem]:
     name = service["name"]
     has_stand_in = has_fallback or wording.canary_of(service) or wording.is_switched(service)
-    has_none_up = not (states_in(service)["up"] or service["leaving"] or has_stand_in)  # a leaving one may still serve
+    has_none_up = not (states_in(service)["up"] or wording.has_serving_leaver(service) or has_stand_in)
     if wording.is_removed(service):
         text = f"{name}: its containers were stopped, and clients get 503; {_how_to_forget(name)}"
         yield Problem(kinds.REMOVED, name, text, is_listed=has_none_up)

@@ -49,7 +49,6 @@ class Kind(Enum):
     SECOND_WRITER = "second-writer", WARNING
     JOIN_EMPTIES_TABLE = "join-empties-table", WARNING
     NO_HEALTH_CHECK = "no-health-check", WARNING
-    LEAVE_CUTS_LONG_REQUESTS = "leave-cuts-long-requests", WARNING, "traffic.md#let-long-requests-finish"
     UNEQUAL_WEIGHTS = "unequal-weights", WARNING, "traffic.md#weights"
     DIFFERENT_OPTIONS = "different-options", WARNING
     DIFFERENT_PORT = "different-port", WARNING

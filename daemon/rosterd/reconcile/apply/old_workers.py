@@ -1,8 +1,8 @@
 """Tracks HAProxy's old workers, and closes the sessions of services whose time to finish is over.
 
 HAProxy's `hard-stop-after` ends a whole worker, and holds without the daemon. A service's shorter limit counts from
-when the daemon first sees the worker as old. The sessions of a member that has left end as in the current worker, after
-`drain_timeout_s`. The master is polled only from a change of workers until the last old one has exited.
+when the daemon first sees the worker as old. The sessions of a member that has left end as in the current worker: see
+`drain_deadline`. The master is polled only from a change of workers until the last old one has exited.
 """
 
 from __future__ import annotations
@@ -10,19 +10,18 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping
 from contextlib import suppress
+from typing import NamedTuple
 
 import structlog
 
-from rosterd.config.rollout import EditRollout
+from rosterd.config.revision import ConfigRevision
 from rosterd.errors import ProxyError
 from rosterd.model import Entry, Running, ServerKey, Status, member_of, members_of
 from rosterd.proxy.reload import Master
 from rosterd.proxy.runtime_api.master import SHOW_SESSIONS, Session, by_master, sessions_in
 from rosterd.proxy.runtime_api.stats import SHOW_SERVICES, figures_in
-from rosterd.reconcile.manual.states import ManualStates
 from rosterd.reconcile.state.decisions import Decisions
 from rosterd.reconcile.state.drain_deadline import DrainDeadline
-from rosterd.reconcile.state.haproxy import HAProxyState
 from rosterd.reconcile.state.membership import Membership
 from rosterd.system.event_loop import pause
 from rosterd.telemetry.metrics import Metrics
@@ -47,21 +46,35 @@ def gone_members(
     return {each.name: each.since for each in entries if each.status is not Status.ALIVE and each.name not in present}
 
 
+class Overdue(NamedTuple):
+    """The members that are past the drain deadline, each with the longest of the deadline's limits that has passed."""
+
+    deadline: DrainDeadline
+    passed_s: Mapping[str, float]
+
+    def ends(self, session: Session) -> bool:
+        passed_s = self.passed_s.get(member_of(session.server))
+        return passed_s is not None and self.deadline.limit_s((session.service, session.server)) <= passed_s
+
+
 def members_past_deadline(
     membership: Membership,
-    haproxy: HAProxyState,
+    running: Running | None,
     decisions: Decisions,
-    manual: ManualStates,
-    rollout: EditRollout,
-    clock: Callable[[], float],
-) -> frozenset[str]:
-    """Return the members whose time to finish their requests is over."""
-    deadline = DrainDeadline.of(rollout.last_good_or_candidate)
-    gone = gone_members(membership.table.entries.values(), haproxy.running, manual.away)
-    # A failed member serves during its hold, so its time begins only when that ends.
-    began = {name: max(since, decisions.dropped_at.get(name, since)) for name, since in gone.items()}
-    now = clock()
-    return frozenset(name for name, since in began.items() if deadline.has_passed(since, now))
+    out: Container[ServerKey],
+    revision: ConfigRevision,
+    now: float,
+) -> Overdue:
+    """Return the members whose time to finish is over. `out` are the worker's servers that get no request any more."""
+    deadline = DrainDeadline.of(revision, membership.table)
+    limits_s = deadline.limits_s()
+    passed_s = {}
+    for name, absent_since in gone_members(membership.table.entries.values(), running, out).items():
+        # A failed member serves during its hold, so its time begins only when that ends.
+        since = max(absent_since, decisions.dropped_at.get(name, absent_since))
+        if deadline.has_passed(since, now):
+            passed_s[name] = max(each for each in limits_s if now >= since + each)
+    return Overdue(deadline, passed_s)
 
 
 class OldWorkers:
@@ -79,7 +92,7 @@ class OldWorkers:
         worker: Callable[[], int | None],
         metrics: Metrics,
         clock: Callable[[], float],
-        gone: Callable[[], frozenset[str]] = frozenset,
+        gone: Callable[[], Overdue] = lambda: Overdue(DrainDeadline(), {}),
     ) -> None:
         self.since: Mapping[int, float] = {}
         """When each old worker was first seen as one, by its process id."""
@@ -91,8 +104,8 @@ class OldWorkers:
         self._metrics = metrics
         self._clock = clock
         self._gone_members = gone
-        self._cleared: dict[int, frozenset[str]] = {}
-        """The members whose sessions were closed in each old worker."""
+        self._cleared: dict[int, Mapping[str, float]] = {}
+        """The overdue members whose sessions were closed in each old worker."""
 
     async def run(self) -> None:
         while True:
@@ -113,15 +126,17 @@ class OldWorkers:
         now = self._clock()
         stops = self._stop_limits()
         self.since = {worker.pid: self.since.get(worker.pid, now) for worker in workers}
-        self._cleared = {pid: self._cleared.get(pid, frozenset()) for pid in self.since}
-        gone = self._gone_members() if workers else frozenset()
+        self._cleared = {pid: self._cleared.get(pid, {}) for pid in self.since}
+        if not workers:
+            return
+        gone = self._gone_members()
         for pid, since in self.since.items():
             with suppress(ProxyError):  # a worker that hangs must not hold up the others
                 if over := {service for service, stop_s in stops.items() if now >= since + stop_s}:
                     await self._close_services(pid, over)
-                if not gone <= self._cleared[pid]:
-                    await self._close(pid, lambda session: member_of(session.server) in gone)
-                self._cleared[pid] = gone
+                if not gone.passed_s.items() <= self._cleared[pid].items():
+                    await self._close(pid, gone.ends)
+                self._cleared[pid] = gone.passed_s
 
     async def _close_services(self, pid: int, services: set[str]) -> None:
         response = await self._master.socket.ask(by_master(SHOW_SERVICES, pid))

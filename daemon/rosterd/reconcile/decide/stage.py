@@ -53,8 +53,8 @@ class DecideStage:
     polls: PollSchedule
     wakeup: Wakeup
     poll_now: Callable[[], Awaitable[None]]
-    leaving: Callable[[], Collection[ServerKey]]
-    """Returns the servers that the last plan has found on their way out."""
+    draining: Callable[[], Collection[ServerKey]]
+    """Returns the servers that the last plan has found on their way out, without the finishing ones."""
     on_stored_config: Callable[[str], object]
     """Gets the file that an earlier daemon has left, before it is overwritten."""
     record: Callable[[Outcome, float], None]
@@ -146,8 +146,8 @@ class DecideStage:
         self.record(proven, now)
 
     def _changes_away_drain(self, before: frozenset[ServerKey]) -> bool:
-        """Return whether a drained server has just gone away or come back, or is away and still finishes requests."""
-        return self.manual.away_drains != before or not before.isdisjoint(self.leaving())
+        """Return whether a drained server has just gone away or come back, or is away and has yet to drain."""
+        return self.manual.away_drains != before or not before.isdisjoint(self.draining())
 
     def _removes_by_maintenance(self, before: ServersByBackend) -> bool:
         """Return whether a server of `before` is about to be put into maintenance, and a manual state would matter."""

@@ -11,6 +11,7 @@ not a difference. A change that this HAProxy cannot take at run time is a reason
 - A new server with a manual state gets its weight in the step after that state, so that no request reaches it.
 - A server is removed in steps: weight 0, maintenance, deletion. The last two wait for its requests to finish, up to the
   drain deadline. Where requests would go on coming at weight 0, maintenance follows at once: see `backend_facts`.
+  The deletion may wait longer for HTTP requests: see `drain_deadline`.
 - The last server of a member that has left keeps its weight while the backend has a queue, up to the drain deadline.
 - An away server takes the same steps, except the deletion, and keeps its weight for `enable server`.
 - A server that is to be removed keeps its traffic while no other one serves and one is about to. Any larger minimum is
@@ -60,7 +61,7 @@ from rosterd.model import (
 )
 from rosterd.model.backend_facts import BackendFacts
 from rosterd.model.members_only import MembersOnly
-from rosterd.model.plan import FIRST_CHECK, NEXT_STEP, OWN_CHECK, QUEUE, REPLACEMENT
+from rosterd.model.plan import FIRST_CHECK, LAST_REQUESTS, NEXT_STEP, OWN_CHECK, QUEUE, REPLACEMENT
 from rosterd.proxy.config_text import add_server
 from rosterd.proxy.runtime_api.actions import MAX_OPTIONS
 from rosterd.reconcile.checks.own_checks import MIN_BURST, OwnChecks, Verdict
@@ -117,6 +118,8 @@ class PlanningContext:
     """The previous diff, used as a cache."""
     members_only: MembersOnly = field(default_factory=MembersOnly, compare=False)
     """The filter that `dirty` was made with, also a cache."""
+    finishing: Container[ServerKey] = ()
+    """The servers that the last plan has kept only for their requests."""
 
 
 def max_additions(servers: int) -> int:
@@ -219,6 +222,8 @@ class RuntimeStep:
         for name in sorted(stay.union(name for name in names if name in found)):
             if name in stay:
                 self.waits.append(Wait(service, name, REPLACEMENT))
+            elif (name in away or name not in wanted) and self._is_still_finishing(service, found[name]):
+                self.waits.append(Wait(service, name, LAST_REQUESTS))
             elif name in away:
                 self._away_step(service, wanted[name], found[name], by_maintenance=by_maintenance)
             elif name in wanted:
@@ -340,12 +345,13 @@ class RuntimeStep:
         return weight
 
     def _set_state(self, service: str, found: RunningServer, state: AdminState) -> None:
-        """Set the state. With sticky cookies, a server that leaves maintenance is down until its check passes."""
+        """Set the state. After a drain with sticky cookies, or a leave, a server is down until its check passes."""
         name = found.name
+        context = self._context
         leaves_maintenance = found.state is AdminState.MAINT and state is AdminState.READY
         # No check ran in maintenance, and a roll has restarted the application meanwhile.
-        ends_cookie_drain = leaves_maintenance and service in self._context.cookies
-        needs_check = ends_cookie_drain and (service, name) not in self._context.returning
+        ends_cookie_drain = service in context.cookies and (service, name) not in context.returning
+        needs_check = leaves_maintenance and (ends_cookie_drain or (service, name) in context.finishing)
         self._act(SetState(service, name, state, needs_check and is_on("check", self._options(service, name))))
 
     def _options(self, service: str, name: str) -> Sequence[str]:
@@ -464,6 +470,18 @@ class RuntimeStep:
         departed_at = context.departed.get((service, name), context.now)
         return context.deadline.has_passed(departed_at, context.now)
 
+    def _may_finish(self, service: str, name: str) -> bool:
+        """Return whether a server's requests may go on running, although it is past the deadline."""
+        context = self._context
+        departed_at = context.departed.get((service, name), context.now)
+        return context.now < departed_at + context.deadline.limit_s((service, name))
+
+    def _is_still_finishing(self, service: str, found: RunningServer) -> bool:
+        """A poll of some servers does not count the sessions of the others, which is no reason for a further poll."""
+        key = service, found.name
+        is_as_before = key in self._context.finishing and found.state is AdminState.MAINT
+        return is_as_before and key not in self._running.sessions and self._may_finish(*key)
+
     def _away_step(self, service: str, server: Server, found: RunningServer, *, by_maintenance: bool) -> None:
         """Take the next step of a removal, but keep the server and its weight."""
         name = server.name
@@ -474,6 +492,8 @@ class RuntimeStep:
         self._update(service, server, found)
         if not is_drained:
             self.waits.append(Wait(service, name, _RUNNING_REQUESTS))
+        elif sessions and self._may_finish(service, name):
+            self.waits.append(Wait(service, name, LAST_REQUESTS))
         elif sessions:
             self._act(CutSessions(service, name, sessions))
 
@@ -499,11 +519,19 @@ class RuntimeStep:
         elif sessions > 0 and not self._is_past_deadline(service, name):
             self.waits.append(Wait(service, name, f"{sessions} running requests"))
         else:
-            if server.state is not AdminState.MAINT:
-                self._take_out(service, name)
-            if sessions > 0:
-                self._act(CutSessions(service, name, sessions))
-            self._act(RemoveServer(service, name))
+            self._last_step(service, server, sessions)
+
+    def _last_step(self, service: str, server: RunningServer, sessions: int) -> None:
+        """Delete a server that is idle or past the deadline, unless its requests may finish."""
+        name = server.name
+        if server.state is not AdminState.MAINT:
+            self._take_out(service, name)
+        if sessions > 0 and self._may_finish(service, name):
+            self.waits.append(Wait(service, name, LAST_REQUESTS))
+            return
+        if sessions > 0:
+            self._act(CutSessions(service, name, sessions))
+        self._act(RemoveServer(service, name))
 
     def _take_out(self, service: str, name: str) -> None:
         """Put a server into maintenance, with weight 0 so that it is not taken for a manual state.

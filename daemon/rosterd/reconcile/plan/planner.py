@@ -38,7 +38,7 @@ from rosterd.model import (
 from rosterd.model.backend_facts import BackendFacts
 from rosterd.model.layered import changed_keys
 from rosterd.model.members_only import MembersOnly
-from rosterd.model.plan import Planned
+from rosterd.model.plan import LAST_REQUESTS, Planned
 from rosterd.proxy.config_text.host_map import host_changes
 from rosterd.proxy.config_text.parser import frame_changes, section_names
 from rosterd.proxy.runtime_api.actions import is_word
@@ -110,7 +110,7 @@ def next_plan(inputs: PlannerInput) -> Planned:
     closed = frozenset() if is_only_reported or difference.is_edit else difference.services
 
     desired, omitted = _without_omitted(with_leaving(inputs.desired, backends.gone))
-    plan = _plan_servers(inputs, desired, running, reasons, closed)
+    plan, finishing = _without_finishing(_plan_servers(inputs, desired, running, reasons, closed))
     plan = with_backends(plan, backends, running, inputs.running_config)
     plan = _with_routes(plan, inputs, running, backends)
 
@@ -124,7 +124,8 @@ def next_plan(inputs: PlannerInput) -> Planned:
         ineffective = tuple(reason for reason in plan.reasons if reason in inputs.left)
         plan = _without_reasons(replace(plan, lines=difference.lines), ineffective + inputs.held)
     reported = difference.reasons + misplaced if is_only_reported else ()
-    return Planned(plan, left=(*omitted, *reported, *ineffective), ineffective=ineffective, lines=difference.lines)
+    left = (*omitted, *reported, *ineffective)
+    return Planned(plan, left=left, ineffective=ineffective, lines=difference.lines, finishing=finishing)
 
 
 def is_trial_by_reload(inputs: PlannerInput) -> bool:
@@ -187,6 +188,18 @@ def _plan_servers(
         )
         plan = alpn_checks.guarded(compare(desired, running, context, reasons))
     return Reload(plan.reasons) if inputs.on_trial and isinstance(plan, Reload) else plan
+
+
+def _without_finishing(plan: Plan) -> tuple[Plan, frozenset[ServerKey]]:
+    """Return the plan without its waits for last requests, and their servers. The loop rests meanwhile."""
+    if isinstance(plan, Nothing):
+        return plan, frozenset()
+    finishing = frozenset((wait.service, wait.name) for wait in plan.waits if wait.what == LAST_REQUESTS)
+    if not finishing:
+        return plan, finishing
+    waits = tuple(wait for wait in plan.waits if wait.what != LAST_REQUESTS)
+    is_at_rest = isinstance(plan, Runtime) and not (plan.actions or waits)
+    return Nothing() if is_at_rest else replace(plan, waits=waits), finishing
 
 
 def _backend_changes(inputs: PlannerInput, running: Running) -> BackendChanges:
@@ -503,8 +516,8 @@ class Planner:
         inputs = self._inputs(outcome, worker, now, on_trial=on_trial)
         planned = self._hold_survivors(next_plan(inputs), inputs, now)
         if isinstance(planned.plan, Reload):
-            meanwhile = self._plan_meanwhile(goal.fallback, worker, now) if goal.is_on_trial else planned.plan
-            planned = replace(planned, meanwhile=meanwhile)
+            meanwhile = self._plan_meanwhile(goal.fallback, worker, now) if goal.is_on_trial else planned
+            planned = replace(planned, meanwhile=meanwhile.plan or Nothing(), finishing=meanwhile.finishing)
         self.planned = planned
         return planned
 
@@ -527,7 +540,7 @@ class Planner:
     def is_drift(self, planned: Planned, desired: Desired) -> bool:
         """True if HAProxy has changed although the desired state has not."""
         if isinstance(planned.plan, Nothing):
-            self._converged = desired
+            self._converged = None if planned.finishing else desired  # their deletion is still to come
             self._running_config = self._running_config.sharing_options_of(desired)
             return False
         if planned.plan is None:
@@ -560,18 +573,18 @@ class Planner:
         details = "; ".join(reason.detail for reason in left[:MAX_DIFFERENCES_SHOWN])
         return f"it still differs: {details}" if left else ""
 
-    def _plan_meanwhile(self, fallback: Outcome | None, worker: WorkerState, now: float) -> Plan:
+    def _plan_meanwhile(self, fallback: Outcome | None, worker: WorkerState, now: float) -> Planned:
         """Return the plan by the last good revision while an edit on trial waits for its reload."""
         if fallback is None or worker.running is None:
-            return Nothing()
+            return Planned(Nothing())
         self._update_transitions(fallback, worker.running, now)
-        return next_plan(self._inputs(fallback, worker, now, on_trial=False)).plan or Nothing()
+        return next_plan(self._inputs(fallback, worker, now, on_trial=False))
 
     def _inputs(self, outcome: Outcome, worker: WorkerState, now: float, *, on_trial: bool) -> PlannerInput:
         transitions = self.transitions
         context = PlanningContext(
             now,
-            deadline=DrainDeadline.of(outcome.revision),
+            deadline=DrainDeadline.of(outcome.revision, self._membership.table),
             departed=transitions.departed,
             may_serve_queue={key: since for key, since in transitions.unwanted.items() if outcome.may_serve_queue(key)},
             unchecked=transitions.unchecked,
@@ -582,6 +595,7 @@ class Planner:
             polled_at=worker.polled_at,
             dirty=transitions.dirty,
             members_only=self._members_only,
+            finishing=self.planned.finishing,
         )
         goes_back = "back to the last good settings and template" if self._rollout.goes_back else ""
         # `outcome.text` is built on first use, so it is read only if the reload has left something.
