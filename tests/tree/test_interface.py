@@ -20,6 +20,9 @@ from tests.support.rendering import compile_template, extending, render
 CONTRADICTED = {"metric rosterd_loop_lag_seconds gauge"}
 """The second release has a histogram of this name; docs/project/upgrade-notes.md has the remedy."""
 
+WITHDRAWN = ("field /v1/status .wrong_ports[]",)
+"""The beginnings of items that reported a harm which can no longer occur. The changelog names each."""
+
 
 def under_old_names(items):
     """Yield the items that the reference pages list only under their current names."""
@@ -40,7 +43,7 @@ def present():
 
 @pytest.mark.parametrize("commit", COMMITS)
 def test_no_item_of_a_release_is_lost(present, commit):
-    items = {item for item in recorded(commit) if not item.startswith("template ")}
+    items = {item for item in recorded(commit) if not item.startswith(("template ", *WITHDRAWN))}
     assert len(items) > 500
     assert sorted(items - present - CONTRADICTED) == []
 
