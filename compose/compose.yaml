@@ -70,13 +70,15 @@ services:
       NODE_HOST: ha.nodes
       # The names under which containers, such as Prometheus, may ask the admin port.
       ROSTERD_ADMIN__HOSTS: '${ADMIN_HOSTS:-["ha","ha.clients"]}'
+      # The engine cannot publish a port of the container's loopback.
+      ROSTERD_PROXY__STATS_BIND: ":1936"
       NODE_PARTS: /opt/rosterd/haproxy/node/container.conf /opt/rosterd/haproxy/container.conf
     networks:
       clients: {aliases: [ha.clients]}
       nodes: {aliases: [cluster, ha.nodes]}
     ports:
       - "${HTTP_PORT:-80}:80"
-      - "${STATS_PORT:-1936}:1936"
+      - "127.0.0.1:${STATS_PORT:-1936}:1936"
       - "127.0.0.1:${ADMIN_PORT:-9780}:9780"
     volumes:
       - ${ROSTERD_ETC:-../haproxy}:/etc/rosterd:ro
@@ -93,13 +95,15 @@ services:
       NODE_HOST: ha2.nodes
       # The names under which containers, such as Prometheus, may ask the admin port.
       ROSTERD_ADMIN__HOSTS: '${ADMIN_HOSTS_2:-["ha2","ha2.clients"]}'
+      # The engine cannot publish a port of the container's loopback.
+      ROSTERD_PROXY__STATS_BIND: ":1936"
       NODE_PARTS: /opt/rosterd/haproxy/node/container.conf /opt/rosterd/haproxy/container.conf
     networks:
       clients: {aliases: [ha2.clients]}
       nodes: {aliases: [cluster, ha2.nodes]}
     ports:
       - "${HTTP_PORT_2:-81}:80"
-      - "${STATS_PORT_2:-1937}:1936"
+      - "127.0.0.1:${STATS_PORT_2:-1937}:1936"
       - "127.0.0.1:${ADMIN_PORT_2:-9781}:9780"
     volumes:
       - ${ROSTERD_ETC:-../haproxy}:/etc/rosterd:ro

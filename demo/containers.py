@@ -209,7 +209,7 @@ class ContainerCluster:
 def _variables(ports: Ports, suffix: str) -> dict[str, str]:
     return {
         f"HTTP_PORT{suffix}": f"{HOST}:{ports.http}",
-        f"STATS_PORT{suffix}": f"{HOST}:{ports.stats}",
+        f"STATS_PORT{suffix}": str(ports.stats),
         f"RUNTIME_PORT{suffix}": str(ports.runtime),
         f"ADMIN_PORT{suffix}": str(ports.admin),
     }

@@ -19,11 +19,11 @@ OUTLINE = _SOURCES[SHIPPED]
 
 
 def server_lines(configuration: str) -> list[str]:
-    """Return the server lines of a configuration, without those of the template's own backends."""
+    """Return the server lines of a configuration, without the template's own servers and backends."""
     section, found = "", []
     for line in configuration.splitlines():
         if line[:1].isalpha():
             section = line
-        elif line.startswith("    server ") and not section.startswith("backend rosterd:"):
+        elif re.match("    server (?!rosterd:)", line) and not section.startswith("backend rosterd:"):
             found.append(line)
     return found

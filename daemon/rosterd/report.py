@@ -99,7 +99,7 @@ class Report:
     tls: TlsSettings = field(default_factory=TlsSettings)
     facts: Mapping[str, BackendFacts] = field(default_factory=dict)
     acme: Schedule | None = None
-    unrouted: Unrouted = None
+    unrouted: Unrouted = "not_found"
     uses_routes: bool = True
     """False if the template's own rules choose the backend of a request."""
     rollbacks: Mapping[str, Rollback] = field(default_factory=dict)

@@ -1,6 +1,6 @@
-# What to scrape, on the balancer itself: both interfaces listen on loopback or serve the statistics page. Where Prometheus is
-# elsewhere, give rosterd an address that it can reach (admin.listen) and a certificate (admin.tls_certificate_file; here
-# `scheme: https`, and `tls_config` with its authority), and mind who else can reach it.
+# What to scrape, on the balancer itself: both interfaces listen on loopback. Where Prometheus is elsewhere, give them
+# addresses that it can reach (admin.listen and proxy.stats_bind), and mind who else can reach them. Give rosterd a
+# certificate too (admin.tls_certificate_file; here `scheme: https`, and `tls_config` with its authority).
 global:
   scrape_interval: 15s
 rule_files:

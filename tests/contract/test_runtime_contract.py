@@ -603,6 +603,7 @@ class TestSameAsInTheFile:
             runtime_socket=haproxy.runtime_socket,
             http_bind=f"{haproxy.address}:{haproxy.port}",
             stats_bind=f"{haproxy.address}:1936",
+            last_server_grace_s=0,  # the server is the only one of its backend
             runtime_bind=None,
             syslog_socket=None,
         )

@@ -82,7 +82,7 @@ def test_ipv6_network_shares_one_limit(edge):
 def test_ipv4_clients_of_an_ipv6_listener_have_their_own_limits(tmp_path):
     edge = Edge(tmp_path)
     bind = f"[::ffff:{edge.haproxy.address}]:{edge.haproxy.port}"
-    edge.start(LIMITED, template=extending(frontend=ECHO), http_bind=bind, trusted_proxies=None)
+    edge.start(LIMITED, template=extending(frontend=ECHO), http_bind=bind)
     try:
         assert {edge.get("/", "limited.test", source=f"127.0.0.{number}").status for number in (2, 3, 4)} == {200}
     finally:

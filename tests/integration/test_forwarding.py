@@ -56,13 +56,7 @@ def own(balancer, address):
     }
 
 
-def test_without_the_key_the_client_is_appended(balancer):
-    found = seen(balancer, CLIENT, *FORGED)
-    assert (found["x-forwarded-for"], found["x-forwarded-proto"]) == (["203.0.113.9", CLIENT], ["http"])
-
-
-def test_empty_list_trusts_nobody(balancer):
-    configure(balancer, trusted_proxies=[])
+def test_nobody_is_trusted_by_default(balancer):
     assert seen(balancer, CLIENT, *FORGED) == own(balancer, CLIENT)
 
 
@@ -94,7 +88,7 @@ def test_proxy_protocol_names_the_client_and_ipv4_stays_ipv4(balancer):
     assert seen(balancer, CLIENT, before=f"PROXY TCP4 198.51.100.7 192.0.2.1 1234 {port}\r\n") == {}
 
 
-@pytest.mark.parametrize("trusted", [None, [PROXY]])
+@pytest.mark.parametrize("trusted", [[], [PROXY]])
 def test_forwarded_host_is_that_of_the_request_or_of_a_trusted_proxy(tmp_path, trusted):
     def forwarded(host, *headers, source=CLIENT):
         return edge.get("/", host, *headers, source=source).headers["seen"]
@@ -102,7 +96,7 @@ def test_forwarded_host_is_that_of_the_request_or_of_a_trusted_proxy(tmp_path, t
     edge, forged = Edge(tmp_path), "X-Forwarded-Host: other.example"
     echo = extending(frontend="    http-request return hdr seen %[req.fhdr(x-forwarded-host,1)]")
     renamed = {"name": "renamed", "hosts": ["b.test"], "request_headers": {"Host": "localhost"}}
-    edge.start({"name": "app"}, renamed, template=echo, trusted_proxies=trusted, forwarded_host=True)
+    edge.start({"name": "app"}, renamed, template=echo, trusted_proxies=trusted)
     try:
         assert forwarded("a.test:8080", forged) == "a.test:8080"
         assert forwarded("a.test", source=PROXY) == "a.test"

@@ -55,7 +55,7 @@ def test_redirects_lead_to_the_public_port(edge, tmp_path, published, origin):
     assert {edge.get("/x?y", host).headers["location"] for host in hosts} == {f"{origin}/x?y"}
 
 
-@pytest.mark.parametrize("trusted", [None, [], [PROXY]])
+@pytest.mark.parametrize("trusted", [[], [PROXY]])
 def test_forwarded_port_is_the_one_that_the_client_used(edge, web, trusted):
     def port(host, *headers, **options):
         return received(edge.get("/", host, *headers, **options), "x-forwarded-port")

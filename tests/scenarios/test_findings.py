@@ -26,12 +26,12 @@ OF_SERVERS = {
 OF_FACTS = {"leave-fails-requests", "static-weights", "contradicted-setting"}
 OF_OTHER_LINES = {
     *("cannot-start", "missing-address", "lost-log", "own-state-file", "own-description", "json-log-replaced"),
-    *("ignored-line", "haproxy-warning", "join-fails", "ignored-setting", "slow-render", "unwatched"),
+    *("ignored-line", "haproxy-warning", "join-fails", "ignored-setting", "slow-render"),
     *("moving-slots", "idle-without-timeout", "unchecked-members", "usesrc-fails", "reload-empties-table"),
 }
 OF_SETTINGS = {
     *("overridden-setting", "ignored-variable", "deprecated-name", "doubtful-value", "ambiguous-port", "open-gossip"),
-    *("implicit-default", "maintenance-headers", "misread-receiver", "missing-certificate", "expiring-certificate"),
+    *("maintenance-headers", "misread-receiver", "missing-certificate", "expiring-certificate"),
     "outdated-route-test",
 }
 OF_MACHINE = {"port-taken", "port-shared", "stale-mount"}
@@ -162,16 +162,18 @@ def test_error_is_a_finding_with_its_place(balancer, error):
     assert found["place"].endswith(place)
 
 
-WITH_EACH_LEVEL = f"global\nuid 20000\ndescription ours\n{PLAIN}backend other\nserver a 192.0.2.8:80\n"
+WITH_EACH_LEVEL = "\n".join(
+    ("global", "uid 20000", "description ours", f"{PLAIN}backend other", *STICKING, "server a 192.0.2.8:80\n")
+)
 
 
 @pytest.mark.parametrize(
     ("options", "code", "printed"),
     [
-        ("--fail-on-warning --strict", 6, ["cannot-start", "own-description", "unwatched"]),
-        ("--fail-on-warning --strict --accept cannot-start", 1, ["own-description", "unwatched"]),
-        ("--fail-on-warning --accept own-description", 1, ["cannot-start", "unwatched"]),
-        ("--fail-on-warning --accept own-description --accept cannot-start", 0, ["unwatched"]),
+        ("--fail-on-warning --strict", 6, ["cannot-start", "own-description", "reload-empties-table"]),
+        ("--fail-on-warning --strict --accept cannot-start", 1, ["own-description", "reload-empties-table"]),
+        ("--fail-on-warning --accept own-description", 1, ["cannot-start", "reload-empties-table"]),
+        ("--fail-on-warning --accept own-description --accept cannot-start", 0, ["reload-empties-table"]),
         ("--accept haproxy-refuses", 2, []),
     ],
 )

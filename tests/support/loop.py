@@ -54,6 +54,7 @@ backend {{ service.name }}
 SETTINGS = Settings.model_validate(
     {
         "reload": {
+            "on_worker_limit": "wait",
             "debounce_s": 1.0,
             "max_delay_s": 10.0,
             "min_interval_s": 0.0,

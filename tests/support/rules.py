@@ -60,8 +60,6 @@ class Edge:
             "config_file": haproxy.config,
             "runtime_socket": haproxy.runtime_socket,
             "syslog_socket": "",
-            "trusted_proxies": [],
-            "unrouted": "not_found",
             **proxy,
         }
         given = {"proxy": proxy, "services": services, **(sections or {})}

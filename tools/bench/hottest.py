@@ -40,7 +40,6 @@ def stacks_of(members: int, directory: Path) -> tuple[Counter[str], float]:
     Return how often each stack was seen, with the running function last, and the milliseconds of a change.
     """
     with played_cluster(directory, members) as cluster:
-        cluster.daemon.add_settings("max_servers = 20_000\n")
         cluster.daemon.start_both()
         place = Place(Bench(directory, quick=False, log=print), cluster)
         nodes = place.add_serving_nodes(10)

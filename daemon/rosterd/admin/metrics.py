@@ -93,7 +93,7 @@ class MetricsCollector:
         yield _gauge("service_removed", text, _by_service(report, report.removed), "service")
         text = "1 if the service has no members, and `may_be_empty` allows that."
         yield _gauge("service_idle", text, _by_service(report, overview.idle), "service")
-        text = "1 if the `backend`, which is no service, has lost all its servers; only with `proxy.watch_all`."
+        text = "1 if the `backend`, which is no service, has lost all its servers."
         down: Values = {(each["name"],): each["down"] for each in other_backends_answer(report)}
         yield _gauge("backend_down", text, down, "backend")
         yield _rules_differ(overview)

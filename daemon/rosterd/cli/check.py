@@ -32,7 +32,6 @@ from rosterd.config.review.finding import Finding, fact_and_remedy, of_sentences
 from rosterd.config.review.kinds import Kind
 from rosterd.config.review.server_lines import unequal_static_weights
 from rosterd.config.review.sticky_clients import has_own_stickiness
-from rosterd.config.review.unwatched import unwatched_parts
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rule_files import ignored_heads
 from rosterd.config.samples import sample_backends
@@ -49,7 +48,6 @@ from rosterd.policy.candidates import ambiguous_ports
 from rosterd.proxy.config_text.proxies import proxies_in
 from rosterd.proxy.config_text.state_file import reads_server_state
 from rosterd.serf.rpc import gossip_encryption
-from rosterd.services.routes import unintended_default
 from rosterd.settings import Settings, doubtful_values, ignored_variables
 from rosterd.settings.load import overridden
 from rosterd.settings.overridden_keys import overridden_keys
@@ -145,7 +143,6 @@ def collect(
     report.add(_of_template(revision, texts[0]))
     report.add(map(_of_haproxy, of_haproxy))
     report.add(_slow_render(renderer, sampled, samples[1]))
-    report.add(_unwatched(sampled, texts[1]))
     return Checked(revision, texts[0])
 
 
@@ -163,15 +160,6 @@ def _slow_render(renderer: Renderer, revision: ConfigRevision, samples: tuple[Ba
         fact = f"each change renders the whole template, which is slow with thousands of servers: {why}"
         remedy = "with so many, use a service's servers only in one plain loop"
         yield Finding(Kind.SLOW_RENDER, fact, remedy, place=revision.template.label)
-
-
-def _unwatched(revision: ConfigRevision, text: str) -> Iterator[Finding]:
-    proxy = revision.settings.proxy
-    if proxy.watch_all or not revision.template.has_own_lines:
-        return
-    if parts := dict.fromkeys(unwatched_parts(proxies_in(text), revision.table.by_name, str(proxy.tls_dir))):
-        fact = f"the status and the alerts do not watch {', '.join(parts)}"
-        yield Finding(Kind.UNWATCHED, fact, "set watch_all = true in [proxy]", place=revision.template.label)
 
 
 def _stale_mounts(settings_file: Path | None, template_file: Path) -> list[Finding]:
@@ -193,8 +181,6 @@ def _of_settings(settings: Settings) -> Iterator[Finding]:
     yield from of_sentences(Kind.AMBIGUOUS_PORT, ambiguous_ports(services))
     yield from of_sentences(Kind.DOUBTFUL_VALUE, doubtful_values(services, settings.proxy.last_server_grace_s))
     yield from unequal_static_weights(services)
-    for sentence in unintended_default(services, settings.proxy.unrouted):
-        yield Finding(Kind.IMPLICIT_DEFAULT, *fact_and_remedy(sentence), place="proxy.unrouted")
     yield from of_sentences(Kind.MAINTENANCE_HEADERS, ignored_heads(settings))
     if not settings.policy.networks and asyncio.run(_gossip_is_open(settings)):
         yield Finding(Kind.OPEN_GOSSIP, *fact_and_remedy(OPEN_GOSSIP), place="policy.networks")

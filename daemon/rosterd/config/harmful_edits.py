@@ -125,7 +125,7 @@ def _taken_sites(sites: _Sites, applied: Ports, new: Settings) -> str:
     if not taken:
         return ""
     # That the first service stands in for a missing default is no intention to serve a site.
-    router = Router(new.services, new.proxy.unrouted or "not_found")
+    router = Router(new.services, new.proxy.unrouted)
     ports = Ports(new.services)
     by_name = {each.name: each for each in new.services}
     for site, members, taker in taken:

@@ -8,13 +8,13 @@ from rosterd.config.template import SHIPPED_PREFIX, Template
 from rosterd.model.memo import once_for_each
 from rosterd.services.keys import Duty, InTemplate, duties, honoured
 from rosterd.services.routes import default_service
-from rosterd.settings import ServiceSettings, Settings
+from rosterd.settings import ProxySettings, ServiceSettings, Settings
 
 _LOGGING = f"{SHIPPED_PREFIX}logging"
 """This fragment reads keys without putting them into effect."""
 
-_FOR_SHIPPED_FRONTEND = {"trusted_proxies": (), "last_server_grace_s": 5}
-"""Values of the shipped settings. An operator with frontends of their own has not asked for them."""
+_FOR_SHIPPED_FRONTEND = ("trusted_proxies", "last_server_grace_s")
+"""An operator with frontends of their own asks for nothing by writing the default of these."""
 
 
 def ignored_settings(
@@ -30,8 +30,8 @@ def ignored_settings(
     if all(each.name in sticky_sections for each in settings.trial_services if each.sticky):
         unmet.pop("services.sticky", None)
     if not template.uses_routes:
-        for key, shipped in _FOR_SHIPPED_FRONTEND.items():
-            if getattr(settings.proxy, key) == shipped:
+        for key in _FOR_SHIPPED_FRONTEND:
+            if getattr(settings.proxy, key) == ProxySettings.model_fields[key].default:
                 unmet.pop(f"proxy.{key}", None)
     for key, use in unmet.items():
         if use.word not in source:
@@ -42,11 +42,17 @@ def _duties(settings: Settings) -> Iterator[tuple[str, InTemplate]]:
     services = settings.services
     proxy = settings.proxy
     first = next((each for each in services if each.mode == "http"), None)
-    is_first_default = default_service(services, proxy.unrouted) is first
+    written = proxy.model_fields_set
+    has_written_grace = "last_server_grace_s" in written and proxy.last_server_grace_s
+    is_first_default = default_service(services, proxy.unrouted if "unrouted" in written else "first_service") is first
     for key, is_set, word in (
-        ("proxy.trusted_proxies", proxy.trusted_proxies is not None, "trusted_proxies"),
+        ("proxy.trusted_proxies", "trusted_proxies" in written, "trusted_proxies"),
         ("proxy.accept_proxy_protocol", proxy.accept_proxy_protocol, "accept_proxy_protocol"),
-        ("proxy.last_server_grace_s", proxy.last_server_grace_s, "last_server_grace_s"),
+        (
+            "proxy.last_server_grace_s",
+            has_written_grace,
+            "last_server_grace_s",
+        ),
         ("proxy.max_header_bytes", proxy.max_header_bytes, "max_header_bytes"),
         ("proxy.max_headers", proxy.max_headers, "max_headers"),
         ("tls.public_port", settings.tls.is_on and settings.tls.public_port, "public_port"),

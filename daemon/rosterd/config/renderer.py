@@ -21,6 +21,7 @@ from rosterd.config.route_check import check_routes
 from rosterd.config.template import MAX_FRAME, MAX_TEXT, TEXT_PER_SERVICE, Template
 from rosterd.config.template_types import Loops, Separated, Variables, pickled
 from rosterd.config.template_variables import finished
+from rosterd.config.without_lua import fitted_to_haproxy
 from rosterd.errors import RenderFailed, TemplateError
 from rosterd.model import Backend, Desired
 from rosterd.services.servers import static_host
@@ -97,6 +98,7 @@ class Renderer:
             SettingsError: a service lacks the route or the address that this template needs.
         """
         check_routes(template, settings)
+        settings = await fitted_to_haproxy(settings, template)
         dns_servers = await _dns_servers(settings)
         work = SERVERS_PER_SERVICE * len(settings.services)
         trial = await in_thread(work, partial(trial_of, settings, dns_servers))

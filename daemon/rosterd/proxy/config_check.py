@@ -89,6 +89,16 @@ async def version_of_binary(binary: str, deadline_s: float) -> str:
     return output.partition(" version ")[2].partition(" ")[0]
 
 
+async def lacks_lua(binary: str, deadline_s: float) -> bool:
+    """Return whether the program says that it was built without Lua; False if it fails, which `check` reports."""
+    try:
+        async with asyncio.timeout(deadline_s):
+            _, output = await _run(binary, "-vv", directory=None)
+    except (TimeoutError, OSError):
+        return False
+    return "-LUA" in output.split()
+
+
 def _absolute(path: Path) -> str:
     return str(path.absolute())
 

@@ -58,7 +58,7 @@ class Permits:
         self,
         blocks: Sequence[Block],
         configured: Sequence[ServiceSettings],
-        unrouted: Unrouted = None,
+        unrouted: Unrouted = "not_found",
         section_names: Container[str] = (),
         *,
         rulebook: Rulebook | None = None,

@@ -14,7 +14,7 @@ from rosterd.model.memo import once_for_each
 from rosterd.services.spec import ServiceSettings
 from rosterd_node.shared.route_syntax import DOT_SEGMENT, WILDCARD
 
-Unrouted = Literal["not_found", "first_service"] | None
+Unrouted = Literal["not_found", "first_service"]
 
 
 class Route(NamedTuple):
@@ -45,23 +45,13 @@ def routes_of(service: ServiceSettings) -> Sequence[Route]:
 def default_service(services: Sequence[ServiceSettings], unrouted: Unrouted) -> ServiceSettings | None:
     """Return the service of requests that match no route; None if they get 404.
 
-    It is the service without hosts and paths. Unless `unrouted` forbids it, the first HTTP service stands in for that,
-    if `paths` does not restrict it. A declared service never is the default.
+    It is the service without hosts and paths. If `unrouted` asks for it, the first HTTP service stands in for that,
+    unless `paths` restricts it. A declared service never is the default.
     """
     routed = [each for each in services if each.mode == "http" and not each.canary_of and each.source == "settings"]
     unrestricted = (each for each in routed if not each.hosts and each.takes_all_paths)
     stand_ins = () if unrouted == "not_found" else (each for each in routed[:1] if each.takes_all_paths)
     return next(chain(unrestricted, stand_ins), None)
-
-
-def unintended_default(services: Sequence[ServiceSettings], unrouted: Unrouted) -> Iterator[str]:
-    """Yield a warning if a service with `hosts` gets the requests for all other names, and no key asks for that."""
-    default = default_service(services, unrouted)
-    if unrouted is None and default is not None and default.hosts:
-        yield (
-            f"proxy.unrouted is not set, so {default.name} also gets the requests for unknown names and for the bare "
-            'address: write unrouted = "not_found" under [proxy] for 404, or "first_service" to keep this'
-        )
 
 
 def enclosing_hosts(host: str) -> list[str]:

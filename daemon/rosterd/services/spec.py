@@ -440,12 +440,12 @@ class ServiceSettings(Section):
         "server answers. The default of a canary is 0",
     )
     max_servers: Annotated[int, PUBLIC] = Field(
-        1_000,
+        20_000,
         ge=1,
         le=20_000,
-        description="Maximum number of servers of the service. The servers that served first stay, and `rosterd "
-        "status` shows how many members are left out. The limit bounds the load of health checks on HAProxy and the "
-        "network, however many members join",
+        description="Maximum number of servers of the service. A drained or dead server gives way to a ready member, "
+        "and `rosterd status` shows how many members are left out. The limit bounds the load of health checks on "
+        "HAProxy and the network, however many members join",
     )
     expected_up: Annotated[int | None, SINGULAR] = Field(
         None,

@@ -98,7 +98,7 @@ def test_missing_line_or_section_is_added_to_the_file(text: str) -> None:
 def test_machine_with_ipv6_only_listens_on_all_its_addresses() -> None:
     text = with_choices(SHIPPED.read_text(encoding="utf-8"), Choices(None, 8080, has_ipv6_alone=True))
     proxy = tomllib.loads(text)["proxy"]
-    assert (proxy["http_bind"], proxy["stats_bind"]) == ("[::]:8080", "[::]:1936")
+    assert (proxy["http_bind"], proxy.get("stats_bind")) == ("[::]:8080", None)
     loaded = Settings(proxy=ProxySettings(http_bind="[::]:80", stats_bind="[2001:db8::5]:1936"))
     assert list(assignments(Choices(has_ipv6_alone=True), loaded)) == []
 

@@ -172,14 +172,14 @@ def test_own_interval_in_the_shipped_template_is_not_stretched():
 @pytest.mark.parametrize(
     ("line", "stops"),
     [
-        ("hard-stop-after {{ proxy.hard_stop_after_s | int }}s", {"plain": 30, "short": 5}),
-        ('hard-stop-after "$LIMIT"', {"plain": 30, "short": 5}),
+        ("hard-stop-after {{ proxy.hard_stop_after_s | int }}s", {"plain": 3600, "short": 5}),
+        ('hard-stop-after "$LIMIT"', {"plain": 3600, "short": 5}),
         ("hard-stop-after 1h", {"short": 5}),
         ("", {"short": 5}),
     ],
 )
 def test_one_services_longer_limit_cuts_no_other_service_of_a_file_with_its_own(line, stops):
-    services = {"name": "plain"}, {"name": "short", "hard_stop_after_s": 5}, {"name": "long", "hard_stop_after_s": 600}
+    services = {"name": "plain"}, {"name": "short", "hard_stop_after_s": 5}, {"name": "long", "hard_stop_after_s": 7200}
     assert revision_of(f"global\n{line}\nbackend plain\n", *services).earlier_stops() == stops
 
 

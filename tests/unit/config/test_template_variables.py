@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from ipaddress import IPv4Address, IPv6Address
+from ipaddress import IPv4Address, IPv6Address, ip_network
 from pathlib import Path
 
 import pytest
@@ -329,7 +329,7 @@ class TestDigest:
         "changed",
         [
             {"http_bind": ":8080"},
-            {"trusted_proxies": ()},
+            {"trusted_proxies": (ip_network("10.0.0.0/8"),)},
             {"connect_timeout_s": 2.0},
             {"maxconn": 7},
             {"user": "nobody"},

@@ -19,6 +19,7 @@ from hypothesis import strategies as st
 import rosterd
 from rosterd.daemon.manual_states_file import ManualStatesFile, restore_and_keep
 from rosterd.model import AdminState, MemberRecord
+from rosterd.settings import ServiceSettings
 from rosterd.system.event_loop import MAX_AT_ONCE, LongSteps
 from rosterd.system.state_writer import StateWriters
 from testbed.members import clusters, record
@@ -126,7 +127,8 @@ class Rounds:
 async def test_no_round_of_the_event_loop_processes_all_of_thousands_of_members(tmp_path: Path) -> None:
     """A turn makes hundreds of calls for each member, in pieces between which the event loop is free."""
     async with loop_beside_haproxy(tmp_path) as other:
-        loop = Loop(tmp_path, other.haproxy, SETTINGS, BLUEPRINT, renderer=RendererApart())
+        limited = SETTINGS.model_copy(update={"services": (ServiceSettings(name="nodes", max_servers=1_000),)})
+        loop = Loop(tmp_path, other.haproxy, limited, blueprint(limited), renderer=RendererApart())
         rounds = Rounds()
         counting = asyncio.create_task(rounds.begin())
         sys.setprofile(rounds.note)

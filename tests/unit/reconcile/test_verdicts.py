@@ -33,7 +33,9 @@ from tests.support.haproxy_fake import HAProxyFake
 from tests.support.loop import Loop, blueprint
 from tests.support.rendering import outcome_of
 
-SETTINGS = Settings.model_validate({"reload": {"backoff_first_s": 2.0, "backoff_max_s": 5.0}})
+SETTINGS = Settings.model_validate(
+    {"reload": {"backoff_first_s": 2.0, "backoff_max_s": 5.0, "on_worker_limit": "wait"}}
+)
 RELOAD = Reload((Reason(ReasonKind.STRUCTURE, "template or settings"),))
 REFUSED = ConfigRefused("unknown keyword")
 FATAL = (REFUSED, ProxyDied("HAProxy died"), StartRefused("address in use"))

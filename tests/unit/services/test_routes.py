@@ -3,7 +3,7 @@
 import pytest
 from pydantic import ValidationError
 
-from rosterd.services.routes import default_service, unintended_default
+from rosterd.services.routes import default_service
 from rosterd.settings import ServiceSettings, Settings
 
 SHOP = {"name": "shop", "match": {"role": "shop"}}
@@ -73,14 +73,10 @@ def test_conflict_is_rejected(services, words):
     ],
 )
 def test_default_service(services, expected):
-    found = default_service(Settings(services=services).services, None)
+    found = default_service(Settings(services=services).services, "first_service")
     assert (found and found.name) == expected
 
 
-@pytest.mark.parametrize(
-    ("hosts", "unrouted", "warnings"),
-    [(["a"], None, 1), (["a"], "first_service", 0), (["a"], "not_found", 0), ([], None, 0)],
-)
-def test_service_that_gets_unknown_hosts_unasked_is_warned_of(hosts, unrouted, warnings):
-    services = Settings(services=[{"name": "a", "hosts": hosts}]).services
-    assert len(list(unintended_default(services, unrouted))) == warnings
+def test_unknown_host_gets_no_service_by_default():
+    settings = Settings(services=[{"name": "a", "hosts": ["a"]}])
+    assert default_service(settings.services, settings.proxy.unrouted) is None

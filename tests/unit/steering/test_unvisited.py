@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from rosterd.proxy.config_text.parser import read_contents
 from rosterd.reconcile.observe.watches.counter_feed import CounterFeed
 from rosterd.releases.deploy_query import payload_of
 from rosterd.releases.standing import HOLD_S
@@ -34,7 +35,8 @@ class Balancer:
 
     def runs(self, name):
         known = report(record(name, "10.0.0.1", role="backend", port="80"))
-        self.scene = Scene(known.table, known.services, SimpleNamespace(proxy=ProxySettings()), known.running, object())
+        config = read_contents("backend nodes\n", {"nodes": ()})
+        self.scene = Scene(known.table, known.services, SimpleNamespace(proxy=ProxySettings()), known.running, config)
         self.deploys.steer(self.scene)
         return frozenset(map(identity_of, known.table.members()))
 

@@ -106,7 +106,6 @@ def started(
 ) -> Iterator[tuple[Place, float]]:
     """Yield a balancer with this number of members, and the duration of its start."""
     with played_cluster(bench.folder(), members, environ, release=release) as cluster:
-        cluster.daemon.add_settings("max_servers = 20_000\n")
         begin = time.monotonic()
         cluster.daemon.start_both()
         yield Place(bench, cluster), time.monotonic() - begin

@@ -79,7 +79,6 @@ class Kind(Enum):
     DEPRECATED_NAME = "deprecated-name", WARNING, "../project/upgrade-notes.md#renamed"
     DOUBTFUL_VALUE = "doubtful-value", WARNING
     AMBIGUOUS_PORT = "ambiguous-port", WARNING
-    IMPLICIT_DEFAULT = "implicit-default", WARNING, "routing.md"
     MAINTENANCE_HEADERS = "maintenance-headers", WARNING
     MISREAD_RECEIVER = "misread-receiver", WARNING
     OPEN_GOSSIP = "open-gossip", WARNING
@@ -90,7 +89,6 @@ class Kind(Enum):
     MISSING_SECRET = "missing-secret", NOTE
     CONTRADICTED_SETTING = "contradicted-setting", NOTE
     SLOW_RENDER = "slow-render", NOTE, "templates.md#text-that-depends-on-which-servers-there-are"
-    UNWATCHED = "unwatched", NOTE, "../guide/alerts.md#watch-your-whole-configuration"
     MOVING_SLOTS = "moving-slots", NOTE, "templates.md#servers-by-host-name"
     IDLE_WITHOUT_TIMEOUT = "idle-without-timeout", NOTE
     UNCHECKED_MEMBERS = "unchecked-members", NOTE

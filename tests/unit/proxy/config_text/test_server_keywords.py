@@ -5,7 +5,6 @@ from ipaddress import ip_address
 import pytest
 
 from rosterd.config.review.servers import active
-from rosterd.config.review.unwatched import unwatched_parts
 from rosterd.model import AddServer, AdminState, Server
 from rosterd.proxy.config_text.parser import read_contents
 from rosterd.proxy.config_text.proxies import proxies_in
@@ -26,7 +25,6 @@ def conclusions(keyword, value):
     (line,) = proxy.all("server")
     return {
         "review": (len(active(proxy, [line])), proxy.has_flag(line, value), proxy.value_of(line, value)),
-        "certificates": list(unwatched_parts([proxy], {"nodes"}, "/tls")),
         "split": can_split(read_contents(text, {"nodes": {"web"}}), "nodes"),
         "checked": read_contents(text, {"nodes": ()}).checked_static,
         "commands": lines_of(AddServer("nodes", WEB, options))[1:],
