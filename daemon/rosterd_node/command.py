@@ -201,11 +201,14 @@ def _parser() -> argparse.ArgumentParser:
     for key, what in (("hosts", "host names"), ("paths", "path prefixes")):
         declares = f"declare the service ROLE with these {what}, separated by commas; repeatable"
         entering.add_argument(f"--{key}", action="append", metavar="LIST", help=declares)
-    entering.add_argument(
-        "--exact-name", action="store_true", help="keep the node's name, without a suffix, while its address stays"
+    naming = entering.add_mutually_exclusive_group()
+    naming.add_argument(
+        "--exact-name", action="store_true", help="fail if the node cannot have its name without a suffix"
     )
+    naming.add_argument("--random-suffix", action="store_true", help="add a new suffix to the name at each start")
     creating = command("create", set_up, "begin a cluster; `rosterd init` does it on the first balancer")
-    creating.set_defaults(set_up=joining.create, role=BALANCER, port=None, hosts=None, paths=None, exact_name=False)
+    creating.set_defaults(set_up=joining.create, role=BALANCER, port=None, hosts=None, paths=None)
+    creating.set_defaults(exact_name=False, random_suffix=False)
     for one in (entering, creating):
         one.add_argument("--name", type=str.strip, help="the node's name [default: the host name]")
         one.add_argument("--address", type=_host_address, help="its address in the cluster [default: detected]")

@@ -63,10 +63,10 @@ def cluster(distro: Distro, packages: list[Path]) -> Iterator[Cluster]:
 def served(distro: Distro, packages: list[Path]) -> Iterator[Served]:
     """The cluster that the files share, so each test restores it. web1 has its exact name, and web2 a suffix."""
     with Cluster(distro, packages, has_gateway=True) as made:
-        yield serve(made, "--exact-name")
+        yield serve(made, "--random-suffix")
 
 
-def serve(cluster: Cluster, options_of_web1: str = "") -> Served:
+def serve(cluster: Cluster, options_of_web2: str = "") -> Served:
     """Make a cluster by the commands of docs/setups/debian.md."""
     webs = (cluster.web_node("web1"), cluster.web_node("web2"))
     balancer = cluster.balancer("lb1")
@@ -74,7 +74,7 @@ def serve(cluster: Cluster, options_of_web1: str = "") -> Served:
         line = balancer.succeed("rosterd init").strip().splitlines()[-1].strip()
     made = Served(cluster, balancer, webs, line)
     with stopwatch("two joins"), ThreadPoolExecutor() as threads:
-        list(threads.map(Machine.succeed, webs, (f"{line} {options_of_web1}", line)))
+        list(threads.map(Machine.succeed, webs, (line, f"{line} {options_of_web2}")))
     made.until_all_answer()
     return made
 

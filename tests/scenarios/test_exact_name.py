@@ -1,4 +1,4 @@
-"""`rosterd-node join --exact-name` with real agents, where two machines want one name. tests/machines has the boots."""
+"""The names of `rosterd-node join` with real agents, where two machines want one name. tests/machines has the boots."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def balancer(tmp_path: Path) -> Iterator[Balancer]:
 def first(balancer: Balancer, tmp_path: Path) -> Iterator[NodeMachine]:
     """The machine that has the name web1."""
     with node_machine(tmp_path / "first") as made:
-        made.join(balancer, "--exact-name")
+        made.join(balancer)
         assert address_of_web1(balancer) == made.web.address
         yield made
 
@@ -45,6 +45,20 @@ def address_of_web1(balancer: Balancer) -> str:
 def crash(machine: NodeMachine, balancer: Balancer) -> None:
     os.kill(int((machine.directory / "pid").read_text()), signal.SIGKILL)
     until(lambda: balancer.daemon.member("web1")["status"] == "failed", "the failure", 60, every_s=0.5)
+
+
+def test_local_maintenance_outlasts_a_restart_of_the_agent(balancer: Balancer, first: NodeMachine) -> None:
+    other = balancer.add_web()
+    balancer.wait_served(other)
+    assert balancer.daemon.command("maint", "--local", "web1").returncode == 0
+    with balancer.traffic(rate=10):
+        first.systemctl("stop")
+        until(lambda: balancer.daemon.member("web1")["status"] == "left", "the leave")
+        first.systemctl("start")
+        until(lambda: balancer.daemon.member("web1")["status"] == "alive", "the return")
+        balancer.wait_converged()
+        assert balancer.answering() == {other.address}
+    assert "rosterd-node leave" in first.join(balancer, "--random-suffix", code=1)
 
 
 def test_machine_whose_name_was_taken_meanwhile_serves_with_a_suffix(
@@ -68,10 +82,14 @@ def test_machine_whose_name_was_taken_meanwhile_serves_with_a_suffix(
     assert address_of_web1(balancer) == first.web.address
 
 
-def test_name_of_a_failed_machine_is_refused(balancer: Balancer, first: NodeMachine, second: NodeMachine) -> None:
+def test_name_of_a_failed_machine_is_not_taken(balancer: Balancer, first: NodeMachine, second: NodeMachine) -> None:
     crash(first, balancer)
     assert f"failed member at {first.web.address}" in second.join(balancer, "--exact-name", code=1)
     assert not second.path(SETTINGS).exists()
+    assert f"failed member at {first.web.address}" in second.join(balancer)
+    assert second.web.address in balancer.answering()
+    assert address_of_web1(balancer) == first.web.address
+    second.run("leave", "--force")
     first.join(balancer, "--exact-name")
     assert address_of_web1(balancer) == first.web.address
 
@@ -80,7 +98,8 @@ def test_member_gets_a_suffix_again_if_an_old_line_has_its_name(balancer: Balanc
     old_line = f"    server web1 {second.web.address}:1 disabled"
     balancer.edit_template(f'{{% extends "rosterd:shipped" %}}{{% block backend %}}\n{old_line}\n{{% endblock %}}')
     balancer.until(lambda: "web1" in balancer.running_names(), "the old line")
-    second.join(balancer)
+    assert "has a server web1" in second.join(balancer)
+    assert second.web.address in balancer.answering()
     settings = second.path(SETTINGS).read_text()
     assert "rename" in second.join(balancer, "--exact-name", "--timeout=2", code=1)
     assert second.path(SETTINGS).read_text() == settings

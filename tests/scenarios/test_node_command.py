@@ -172,7 +172,7 @@ def test_json_says_what_a_join_changes_and_a_dry_run_what_it_would(balancer: Bal
         assert (expected["changed"], expected["error"]) == (bool(expected["changes"]), None)
         return expected["changes"]
 
-    assert changes("--tag=zone=eu,rack=1") == ["agent"]
+    assert changes("--tag=zone=eu,rack=1", "--random-suffix") == ["agent"]
     assert changes("--tag=zone=eu", "--delete-tag=absent") == []
     assert changes("--tag=zone=us", "--delete-tag=rack", "--exact-name") == ["name", "tags"]
     tags = machine.run("tag")

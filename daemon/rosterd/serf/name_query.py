@@ -1,4 +1,4 @@
-"""The Serf query by which `rosterd-node join --exact-name` asks who has a Serf name. No I/O.
+"""The Serf query by which `rosterd-node join` asks who has a Serf name. No I/O.
 
 The node cannot tell by itself: an agent does not learn of members that had failed before it joined.
 The payload is the name. `rosterd_node/member/exact_name.py` reads the response.

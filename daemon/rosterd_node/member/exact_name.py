@@ -1,4 +1,4 @@
-"""Decides whether a machine's agent has the node's name without a suffix, as `join --exact-name` asks. No I/O.
+"""Decides whether a machine's agent has the node's name without a suffix. No I/O.
 
 Serf lets an agent return under its name only at the same address. So the name belongs to the address of the join, and
 a clone or a machine that has moved takes a suffix, as all other agents do.

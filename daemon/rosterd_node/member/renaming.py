@@ -24,12 +24,41 @@ SEEN_WITHIN_S = 120.0
 def take_name() -> None:
     """Restart the agent under the node's name, unless it has that. Raises NotDoneError if the name is not free."""
     own = machine.local_agent().own()
+    _rename(own)
+    _report(own)
+
+
+def try_name() -> bool:
+    """Give a new member its exact name; or say why it keeps a suffix, and return False."""
+    own = machine.local_agent().own()
+    try:
+        with undone_on_failure():
+            _rename(own)
+            _require_no_fixed_line(own)
+    except NotDoneError as error:
+        say(f"{own.node} has a suffix until you repeat this command with --exact-name, since {error}")
+        return False
+    _report(own)
+    return True
+
+
+def _rename(own: Member) -> None:
     _require_free(own)
     if own.name != own.node:
         _restart_with(with_exact_name(machine.read_own(SETTINGS), own.address), is_lost=False)
         if not wait(lambda: _is_seen(own), SEEN_WITHIN_S):
             raise NotDoneError(f"no balancer sees this machine as {own.node}: `journalctl -u {machine.UNIT}` says why")
+
+
+def _report(own: Member) -> None:
     say(f"{own.node} keeps this name while its address is {own.address}")
+
+
+def _require_no_fixed_line(own: Member) -> None:
+    """A balancer skips a member whose name a `server` line of its template has."""
+    for balancer, verdict in machine.local_agent().verdicts().items():
+        if verdict.has_name_in_template:
+            raise NotDoneError(f"the template of {balancer} has a server {own.node}")
 
 
 @contextlib.contextmanager
@@ -63,8 +92,8 @@ def _require_free(own: Member) -> None:
 
     if not wait(has_response, RESPONSE_WITHIN_S):
         raise NotDoneError(
-            f"no balancer says whether the name {own.node} is free: --exact-name needs a running rosterd 0.10.0 or "
-            "newer there, and its gossip port open for UDP"
+            f"no balancer says whether the name {own.node} is free: that needs a running rosterd 0.10.0 or newer "
+            "there, and its gossip port open for UDP"
         )
     for holder in holders:
         if holder and holder.address != own.address:

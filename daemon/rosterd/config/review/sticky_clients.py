@@ -91,8 +91,8 @@ def moving_clients(proxy: Proxy, service: ServiceSettings, version: Version) -> 
         return  # this version has no remedy
     yield Finding(
         Kind.UNSTABLE_HASH,
-        f"in {proxy.title}, clients move to other servers when an agent returns under another name, as rosterd's "
-        "agents do at each start without --exact-name",
+        f"in {proxy.title}, clients move to other servers when an agent returns under another name, as one with "
+        "a random suffix does at each start",
         f"{remedy}. That edit moves them once",
     )
 
