@@ -129,6 +129,8 @@ class Report:
     server_options: Mapping[ServerKey, Sequence[str]] = field(default_factory=dict)
     """The options in the desired line of each member's server."""
     checked_by_keepalived: Endpoint | None = None
+    live_edit: str | None = None
+    """The copy of someone's edit of the generated file, while HAProxy runs that."""
     stale_mounts: tuple[StaleMount, ...] = ()
     paused_containers: tuple[str, ...] = ()
     own_name: str = ""

@@ -2,6 +2,8 @@
 
 import http.client
 import json
+import os
+import signal
 import socket
 from contextlib import closing
 
@@ -29,6 +31,10 @@ backend nodes
     {{ server.line }} check cookie {{ server.node }}
 {% endfor %}
 """
+WITHOUT_COOKIE = FILE.replace("cookie S insert indirect nocache", "balance roundrobin").replace(
+    " cookie {{ server.node }}", ""
+)
+"""With it, a join reloads no version of HAProxy."""
 
 
 @pytest.fixture
@@ -118,6 +124,8 @@ def test_edit_of_the_generated_file_is_reported_once_and_kept(balancer):
     assert file.read_text() == generated
     assert copy.read_text() == generated + "    http-request deny\n"
     assert copy.stat().st_mode & 0o777 == 0o604
+    balancer.wait_converged()
+    assert daemon.status()["live_edit"] is None
 
     worker = balancer.running().pid
     daemon.end()
@@ -129,6 +137,62 @@ def test_edit_of_the_generated_file_is_reported_once_and_kept(balancer):
     web = balancer.add_web()
     balancer.until(lambda: web.name in file.read_text(), "the file to follow")
     assert len(daemon.events("config_file.edit_overwritten")) == 1
+
+
+def test_live_edit_of_the_generated_file_is_not_in_sync_until_a_reload(balancer):
+    balancer.edit_template(WITHOUT_COOKIE)
+    balancer.start()
+    balancer.wait_served(balancer.add_web())
+    balancer.wait_converged()
+    file, daemon, before = balancer.haproxy.config, balancer.daemon, balancer.running().pid
+    os.kill(daemon.pid, signal.SIGSTOP)  # or it might restore the file before the reload
+    try:
+        file.write_text(file.read_text() + "    http-request deny if { path /secret }\n")
+        os.kill(balancer.haproxy.pid, signal.SIGUSR2)
+        balancer.until(lambda: balancer.haproxy.listening_workers() - {before}, "the new worker")
+    finally:
+        os.kill(daemon.pid, signal.SIGCONT)
+    balancer.wait_other_worker(before)
+    worker = balancer.running().pid
+
+    def wait_for_warning():
+        balancer.until(lambda: daemon.status()["sync"]["text"] == "not in sync", "the warning")
+        (problem,) = daemon.status()["problems"]
+        assert (problem["kind"], problem["severity"]) == ("hand edit", "warning")
+        assert "rosterd reload" in problem["text"]
+        balancer.wait_ready()
+
+    wait_for_warning()
+    balancer.restart_daemon()
+    wait_for_warning()
+    web = balancer.add_web()
+    balancer.until(lambda: web.address in balancer.answering(), "requests to a new member")
+    assert (balancer.running().pid, balancer.get(path="/secret")[0]) == (worker, 403)
+
+    assert daemon.command("reload").returncode == 0
+    balancer.until(lambda: daemon.status()["sync"]["text"] == "in sync", "the end of the warning")
+    assert balancer.get(path="/secret")[0] != 403
+
+
+def test_balance_first_fills_the_machines_in_the_order_of_their_numbers(balancer):
+    balancer.edit_template(WITHOUT_COOKIE)
+    balancer.start()
+    webs = {name: balancer.add_web(name=name) for name in ("app2", "app10")}
+    balancer.wait_served(*webs.values())
+    with balancer.traffic(rate=10):
+        balancer.edit_template(WITHOUT_COOKIE.replace("roundrobin", "first"))
+        balancer.until(lambda: balancer.answering() == {webs["app2"].address}, "all requests at app2")
+        balancer.wait_converged()
+        worker = balancer.running().pid
+        for name, first in ("app5", "app2"), ("app1", "app1"):
+            webs[name] = balancer.add_web(name=name)
+            balancer.until(lambda name=name: balancer.daemon.server(name).get("up"), "the new server")
+            balancer.wait_converged()
+            assert balancer.answering() == {webs[first].address}
+        balancer.restart_daemon()
+        balancer.wait_converged()
+    assert sorted(webs, key=lambda name: balancer.running_server(name).id) == ["app1", "app2", "app5", "app10"]
+    assert balancer.running().pid == worker
 
 
 def test_added_socket_is_restored_if_it_is_removed(balancer):

@@ -80,6 +80,7 @@ SCENES: dict[str, Json] = {
     "restart needed": {"awaits_restart": ["log.level"]},
     "RPC key": {"awaits_restart": ["serf.auth_key"], "restart_drops_rpc_key": True},
     "stale mount": {"stale_mounts": [{"file": "/etc/haproxy.cfg.j2", "renamed_to": "haproxy.cfg.j2~"}]},
+    "hand edit": {"live_edit": "/var/lib/rosterd/haproxy.cfg.edited"},
     "futile reload": {"plan": {key: [{"kind": "structure", "detail": QUOTED}] for key in ("left", "survived")}},
     "host": {"host_problems": [{"host": "web1", "container": "", "reason": "no room"}]},
     "other host": {"host_problems": [{"host": "web2", "container": "", "reason": "no registrar"}]},

@@ -1221,6 +1221,8 @@ class Facts(TypedDict):
     """The settings and the template."""
     same_cookies: list[SameCookie]
     """Alive members whose servers have one `cookie` in a backend; at most 20 groups."""
+    live_edit: str | None
+    """If HAProxy has loaded someone's edit of the generated file, the path of rosterd's copy of that."""
     closed_check_port: str | None
     """The address and port at which keepalived checks HAProxy, if no `bind` line listens there."""
     awaits_restart: list[str]

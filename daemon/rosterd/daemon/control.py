@@ -108,6 +108,7 @@ class Control:
             proxy_error=haproxy.reachability.error,
             running=haproxy.running,
             runs=without_servers(haproxy.generation, away),
+            live_edit=loop.live_edit.copy_for(haproxy.running),
             health=loop.health.servers,
             check_details=loop.health_monitor.details,
             overloaded=loop.overload.servers,

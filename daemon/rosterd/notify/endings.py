@@ -251,6 +251,10 @@ def _rpc_key(_: Finding, seen: Evidence) -> Ending | None:
     return _well("the settings have the RPC key that the agent accepts") if seen.status["agent"]["reachable"] else None
 
 
+def _hand_edit(_: Finding, seen: Evidence) -> Ending | None:
+    return _well("HAProxy runs the generated file again") if seen.status["haproxy"]["reachable"] else None
+
+
 def _readiness(_: Finding, seen: Evidence) -> Ending | None:
     return _well("the balancer is ready") if seen.status["ready"] else None
 
@@ -301,6 +305,7 @@ _OF_BALANCER: Final[Mapping[str, _Rule]] = {
     kinds.NOT_APPLIED.word: _change,
     kinds.FILE_REJECTED.word: _file,
     kinds.STALE_MOUNT.word: _always("rosterd no longer reads a stale mount at {subject}"),
+    kinds.HAND_EDIT.word: _hand_edit,
     kinds.RPC_KEY.word: _rpc_key,
     kinds.CLOSED_CHECK_PORT.word: _always("keepalived no longer checks a port without a `bind` line"),
     kinds.REPLACING.word: _always("no container of the balancer is paused any more"),

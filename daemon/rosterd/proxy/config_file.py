@@ -13,6 +13,7 @@ Rules:
 - A text that HAProxy rejected is kept beside the file, so that the line numbers in HAProxy's messages can be looked up.
 - The file says that it is generated (`notice`). Callers pass and get texts without that comment, and no copy has it.
 - Before someone else's edit of the file is overwritten, the edited file is copied beside it. Only the last one is kept.
+  The copy's mtime says when the edit was made, and its ctime when it was overwritten.
 - Every `OSError` becomes a `ConfigFileError` that names the path and what to do about it.
 """
 
@@ -64,6 +65,14 @@ class OverwrittenEdit(NamedTuple):
     error: str | None = None
 
 
+class KeptEdit(NamedTuple):
+    """The copy of the last edit, and the Unix times between which the file had that content."""
+
+    copy: Path
+    since: float
+    until: float
+
+
 class ConfigFile:
     """The file at `path` that HAProxy starts from, with a last known good copy in `state_dir`.
 
@@ -83,6 +92,7 @@ class ConfigFile:
         self._text: str | None = None
         self._seen: Stamp = ()
         self._is_being_replaced = False
+        self.kept_edit: KeptEdit | None = None
         self.path = path
         self.state_dir = state_dir
         self.template = template
@@ -132,6 +142,7 @@ class ConfigFile:
                 self.write_counters("")
         with contextlib.suppress(ConfigFileError):  # the next write adds the notice
             self._renew_notice()
+        self._read_kept_edit()
         copies = (self.good, self._rejected, self._edited)
         for path in (self._target, *copies, self._hosts, self.server_state, self._counters):
             with contextlib.suppress(ConfigFileError):  # such as on a read-only disk; the next write replaces it
@@ -179,6 +190,7 @@ class ConfigFile:
         with _file_errors(candidate):
             flush(candidate)  # some disks report only now that they are full: nothing has changed yet
         self._write_hosts(_read(candidate) or "")
+        edited_at_ns = _changed_at_ns(self._target)
         edit = self._keep_edit()
         with _file_errors(self._target):
             try:
@@ -189,7 +201,16 @@ class ConfigFile:
                 put_in_place(candidate, self._pending)
                 self._copy_over(self._pending)
         self._inherited = None
+        if edit and edit.copy:
+            with contextlib.suppress(OSError):
+                os.utime(edit.copy, ns=(edited_at_ns, edited_at_ns))
+            self._read_kept_edit()
         return edit
+
+    def _read_kept_edit(self) -> None:
+        with contextlib.suppress(OSError):
+            found = self._edited.stat()
+            self.kept_edit = KeptEdit(self._edited, found.st_mtime, found.st_ctime)
 
     def _keep_edit(self) -> OverwrittenEdit | None:
         """Copy the file if someone else has changed it. A failure does not hold up the new configuration."""
@@ -298,6 +319,14 @@ def _read(path: Path) -> str | None:
             return read_regular(path).decode("utf-8", "surrogateescape")
         except FileNotFoundError:
             return None
+
+
+def _changed_at_ns(path: Path) -> int:
+    """Return the ctime, which a copy or a rename cannot carry over from an older file."""
+    try:
+        return path.stat().st_ctime_ns
+    except OSError:
+        return 0
 
 
 def _is_wider(path: Path, than: Path) -> bool:

@@ -49,6 +49,7 @@ from rosterd.reconcile.manual.states import ManualStates
 from rosterd.reconcile.observe.agent_listener import AgentListener, Staleness
 from rosterd.reconcile.observe.edit_reader import EditReader
 from rosterd.reconcile.observe.health_monitor import HealthMonitor
+from rosterd.reconcile.observe.live_edit import LiveEdit
 from rosterd.reconcile.observe.observer import Observer
 from rosterd.reconcile.observe.overload import Overload
 from rosterd.reconcile.observe.poll_schedule import MANY_SERVERS, PollSchedule
@@ -331,6 +332,7 @@ class ControlLoop:
             runtime=deps.runtime,
             clock=clock,
         )
+        self.live_edit = LiveEdit(installer.file, deps.runtime)
         self.follow_ups = FollowUpReloads(
             lookups=installer.lookups,
             master=installer.master,
@@ -453,6 +455,7 @@ class ControlLoop:
             transitions=self.planner.transitions,
             servers=self.servers,
             writer=self.writer,
+            live_edit=self.live_edit,
             debounced=self.debounced,
             reloader=self.reloader,
             verdicts=self.verdicts,

@@ -173,6 +173,7 @@ ENDS = {
         UNKNOWN: [{}],
         LASTS: [{"changed_files": [{"file": "a.map", "rejected": False, "reason": "", "due_in_s": 9.0}]}],
     },
+    ("hand edit", "hand edit"): {WELL: [{}], LASTS: [SCENES["haproxy lost"]]},
     ("stale mount", "stale mount"): {WELL: [{}]},
     ("unfinished replacement", "unfinished replacement"): {WELL: [{}]},
     ("RPC key", "RPC key"): {WELL: [{}], LASTS: [NO_AGENT]},

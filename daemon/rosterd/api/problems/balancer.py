@@ -14,6 +14,7 @@ from rosterd.api.problems.kinds import Kind, Problem
 from rosterd.api.wording import states_in
 from rosterd.escaping import first_few
 from rosterd_node.outgoing import describe_pause
+from rosterd_node.shared import advice
 
 if TYPE_CHECKING:
     from rosterd.api import schema
@@ -138,6 +139,10 @@ def _failed_change(kind: Kind, error: str, default_file: str) -> Problem:
 
 
 def of_files(status: schema.Facts) -> Iterator[Problem]:
+    if copy := status.get("live_edit"):
+        text = f"HAProxy runs an edit of the generated file, kept as {copy}, and loses it at the next reload"
+        remedy = f"make the change in the template, or drop it with `{advice.rosterd('reload')}`"
+        yield _problem(kinds.HAND_EDIT, f"{text}: {remedy}")
     for mount in status.get("stale_mounts", ()):
         fate = f"renamed it to {mount['renamed_to']}" if mount["renamed_to"] else "replaced or deleted it"
         text = f"{mount['file']} is mounted alone, and the host has {fate}, so no edit of it arrives"

@@ -183,6 +183,8 @@ FILE_REJECTED = Kind("file rejected", _WARNING, "a-file-is-rejected",
     sync="file rejected", quotes_configuration=True)
 STALE_MOUNT = Kind("stale mount", _WARNING, "a-mount-is-stale",
     sync="stale mount")
+HAND_EDIT = Kind("hand edit", _WARNING, "the-generated-file-was-edited", advice.rosterd("reload"),
+    sync="not in sync")
 FUTILE_RELOAD = Kind("futile reload", _WARNING, "a-reload-has-no-effect", advice.rosterd("plan"),
     sync="not in sync", quotes_configuration=True)
 

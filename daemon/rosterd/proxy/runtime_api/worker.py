@@ -39,6 +39,7 @@ from rosterd.proxy.runtime_api.stats import (
 from rosterd_node.shared.server_keywords import is_any_on, is_on
 
 SHOW_INFO = "show info"
+SHOW_EXACT_INFO = "show info float"
 
 MARK = "rosterd:"
 """The prefix of `description` in rosterd's configurations; the config hash follows."""
@@ -119,6 +120,14 @@ def parse_info(text: str) -> Info:
         stopping=_value(text, "Stopping") == "1",
         started_at=_value(text, "Start_time_sec"),
     )
+
+
+def start_time(info: str) -> float | None:
+    """Return the Unix time at which the worker began, by its answer to `SHOW_EXACT_INFO`; None if it has none."""
+    try:
+        return float(_value(info, "Start_time_sec"))
+    except ValueError:
+        return None
 
 
 def max_age_s(info: str) -> float:

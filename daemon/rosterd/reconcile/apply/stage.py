@@ -26,6 +26,7 @@ from rosterd.reconcile.apply.server_updater import ServerUpdater
 from rosterd.reconcile.decide.decider import Decider
 from rosterd.reconcile.journal.journal import Journal
 from rosterd.reconcile.observe.edit_reader import EditReader
+from rosterd.reconcile.observe.live_edit import LiveEdit
 from rosterd.reconcile.observe.poll_schedule import PollSchedule
 from rosterd.reconcile.plan.diff import is_settled
 from rosterd.reconcile.plan.transitions import Transitions
@@ -55,6 +56,7 @@ class ApplyStage:
     transitions: Transitions
     servers: ServerUpdater
     writer: ConfigWriter
+    live_edit: LiveEdit
     debounced: DebouncedReload
     reloader: Reloader
     verdicts: Verdicts
@@ -78,6 +80,7 @@ class ApplyStage:
                 await self._work_toward_reload(plan, planned.meanwhile, goal)
         has_sent_nothing = isinstance(plan, Nothing) or (isinstance(plan, Runtime) and not plan.actions)
         await self.reloader.reload_same_text(goal.outcome, is_idle=has_sent_nothing and not goal.is_on_trial)
+        await self.live_edit.update(self.haproxy.running)
 
     def cancel_reload(self) -> None:
         self.debounced.cancel()
