@@ -15,6 +15,7 @@ services:
     secrets: [gossip_key]
     restart: always  # with unless-stopped, a reload by signal would keep it down after a reboot
     stop_grace_period: 60s
+    logging: {driver: json-file, options: {max-size: 20m, max-file: "5"}}  # Docker's default log grows for ever
   web:
     build: web
     environment:
