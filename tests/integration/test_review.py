@@ -1,6 +1,7 @@
 """`rosterd check` reviews an operator's own file in one run, without a daemon or a running HAProxy."""
 
 import os
+import re
 
 import pytest
 from click.testing import CliRunner
@@ -29,6 +30,8 @@ backend web
     {{ server.line }} check OPTIONS
 {% endfor %}
 """
+HARMS = "[unequal-weights]", "[tag-without-default]", "[lost-log]"
+"""These are errors here, without last good files. scenarios/test_new_harms.py tries that."""
 OLD = "server old1 192.0.2.51:3000 check"
 BY_SOURCE = "balance source\nhash-type consistent"
 STATS = "listen stats\nbind ADDRESS:8404\nstats enable\n"
@@ -62,9 +65,12 @@ def check(tmp_path):
 def warnings(check, tmp_path):
     def of_template(code=0, **case):
         result = check(**case)
-        assert result.exit_code == code, result.output
-        start = f"rosterd: warning: {tmp_path / 't.j2'}"
-        return [line.removeprefix(start) for line in result.stderr.splitlines() if line.startswith(start)]
+        start = re.escape(str(tmp_path / "t.j2"))
+        found = re.findall(rf"(?m)^rosterd: (warning|error): {start}(.*)", result.stderr)
+        errors = [line for level, line in found if level == "error"]
+        assert all(line.endswith(HARMS) for line in errors), errors
+        assert result.exit_code == (1 if errors else code), result.output
+        return [line for _, line in found]
 
     return of_template
 
@@ -273,7 +279,7 @@ def test_each_line_that_prevents_a_start_is_named_also_beside_an_error(warnings,
 @pytest.mark.parametrize(
     ("case", "can_start"),
     [
-        ({"BACKEND": OLD}, True),
+        ({"BACKEND": OLD, "keys": "weight = 100"}, True),
         ({"GLOBAL": "uid 20000"}, False),
         ({"template": extending(), "keys": "mode = 'tcp'\nbind = '192.0.2.77:5432'"}, False),
     ],

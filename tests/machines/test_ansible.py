@@ -311,8 +311,12 @@ def test_lists_are_validated_with_their_rules(adopted: Adopted) -> None:
     with adopted.traffic("a list"):
         adopted.replace(TEMPLATE, "    default_backend", rule)
         adopted.append("rosterd/blocked.lst", "192.0.2.1\n")
-        output = fleet.succeed("site.yml --limit balancers --diff").output
-        assert ("[lost-log]" in output, "+192.0.2.1" in output) == (True, True)
+        fleet.fail("site.yml --limit balancers", "[lost-log]", "rosterd_balancer_accept")
+        assert (
+            "+192.0.2.1"
+            in fleet.succeed("site.yml --limit balancers --diff -e rosterd_balancer_accept=lost-log").output
+        )
+        assert "[lost-log]" in fleet.succeed("site.yml --limit lb1").output
         adopted.append("rosterd/blocked.lst", "192.0.2.l\n")
         fleet.fail("site.yml", "192.0.2.l")
     assert adopted.on_each(BALANCERS, "cat /etc/rosterd/blocked.lst") == ["192.0.2.1\n"] * 2
@@ -379,7 +383,7 @@ def test_new_port_fails_the_play_and_the_rejoin_moves_one_machine_at_a_time(adop
 
 
 def test_members_with_a_suffix_get_their_names_one_at_a_time(adopted: Adopted) -> None:
-    adopted.fleet.succeed("""rejoin.yml --extra-vars '{"rosterd_node_options": []}'""")
+    adopted.fleet.succeed("""rejoin.yml --extra-vars '{"rosterd_node_options": ["--random-suffix"]}'""")
     with adopted.traffic("exact names"):
         assert adopted.fleet.succeed("site.yml --limit web").hosts_with("changed") == set(WEBS)
     assert [json.loads(each)["name"] for each in adopted.on_each(WEBS, "rosterd-node status --json")] == list(WEBS)

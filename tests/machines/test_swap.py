@@ -23,7 +23,6 @@ backend web
 """
 LOOP = "{% for server in services.web.servers %}\n    {{ server.line }} check\n{% endfor %}\n"
 SETTINGS = '[[services]]\nname = "web"\nmatch = { role = "web" }\n'
-STATIC = '[[services]]\nname = "static"\nmatch = { role = "web" }\nport = 8080\n'
 TEMPLATE, OLD_FILE = "/etc/rosterd/haproxy.cfg.j2", "/etc/haproxy/haproxy.cfg"
 BREAKS_THE_NEW_ONE = "[Service]\nExecStartPre=+/usr/bin/test ! -e /etc/systemd/system/haproxy.service.d/rosterd.conf\n"
 
@@ -59,7 +58,7 @@ def test_old_haproxy_serves_until_a_swap_succeeds(cluster: Cluster) -> None:
         }
         again = init(balancer, "--prepare --with-token")
         assert not again["changed"]
-        web.succeed(f"rosterd-node join - --exact-name --role web --port {WEB_PORT} --timeout 3", again["token"])
+        web.succeed(f"rosterd-node join - --role web --port {WEB_PORT} --timeout 3", again["token"])
 
         balancer.succeed(f"cat >{TEMPLATE}", HEAD.replace("global\n", "global\n    uid 200\n") + LOOP)
         assert "would not start" in init(balancer, "--swap")["error"]
@@ -67,10 +66,8 @@ def test_old_haproxy_serves_until_a_swap_succeeds(cluster: Cluster) -> None:
         assert "could not start again" in init(balancer, "--swap")["error"]
         balancer.succeed(f"cat >{OLD_FILE}", old_text)
 
-        balancer.succeed(f"cat >{TEMPLATE}", f"{HEAD}{LOOP}backend static\n{LOOP.replace('.web.', '.static.')}")
-        balancer.succeed("cat >/etc/rosterd/rosterd.toml", STATIC + SETTINGS)
-        assert "port.static=8080" in init(balancer, "--swap")["error"]
-        balancer.succeed("cat >/etc/rosterd/rosterd.toml", SETTINGS)
+        balancer.succeed(f"cat >{TEMPLATE}", old_text.replace("server web1", "server old") + LOOP)
+        assert "--accept unequal-weights" in init(balancer, "--swap")["error"]
         balancer.succeed(f"cat >{TEMPLATE}", HEAD + LOOP)
     assert master_of(balancer) == old
 

@@ -63,6 +63,16 @@ def test_restore_brings_back_contents_rights_and_links(site, tmp_path):
     assert not apply(site)["changed"]
 
 
+def test_new_harm_is_refused_unless_it_is_accepted(site):
+    before = site.installed()
+    append(site.public / TEMPLATE, "    log /nowhere/log local0\n")
+    assert "--accept lost-log" in apply(site)["error"]
+    assert site.installed() == before
+    assert apply(site, "--accept", "lost-log")["changed"]
+    append(site.public / TEMPLATE, "    # the last good files have it now\n")
+    assert apply(site)["changed"]
+
+
 @pytest.mark.release
 def test_edit_fails_again_after_it_has_taken_the_servers_down(site):
     site.replace(TEMPLATE, GOOD_CHECK, WRONG_CHECK)

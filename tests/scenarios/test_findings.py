@@ -43,7 +43,7 @@ ERRORS = {
     "haproxy-refuses": (6, ".j2:2", {"template": f"global\nnonsense\n{PLAIN}"}),
     "haproxy-unusable": (6, "proxy.binary", {"proxy": {"binary": "/nowhere/haproxy"}}),
     "state-format": (9, "proxy.state_dir", {"format": "999"}),
-    "check-failed": (2, "check", {"options": ["--accept", "lost-logs"]}),
+    "check-failed": (2, "check", {"options": ["--accept", "invalid-settings"]}),
 }
 
 

@@ -36,7 +36,7 @@ from rosterd.cli.balancer_setup import (
     wait_until_ready,
     write_settings,
 )
-from rosterd.cli.check_report import Options, Report
+from rosterd.cli.check_report import Harms, Options, Report
 from rosterd.cli.dry_run import revision_of
 from rosterd.cli.first_settings import Choices, ask, assignments, edited, require_choices
 from rosterd.cli.shared_address import SharedAddress
@@ -87,6 +87,7 @@ class Request:
     only_prepares: bool = False
     may_swap: bool = False
     allows_empty: bool = False
+    accepted: tuple[str, ...] = ()
 
     def shared_address(self) -> SharedAddress | None:
         return None if self.vip is None else shared_address.shared_address(self.vip, self.vip_interface)
@@ -147,7 +148,7 @@ def init(request: Request, *, may_ask: bool) -> Outcome:
         loaded = _write_settings(file, choices, before, undo)
         if loaded is not before:
             changes.add("settings")
-        checked, report = _checked(loaded, file)
+        checked, report = _checked(loaded, file, request.accepted, _harms(request, setup))
         keepalived = None if shared is None else _keepalived(shared, checked.revision, share)
         swap = None if setup.haproxy_is_ours() else _swap_or_refusal(request, checked.revision, report)
         setup.set_up_agent((*_action(request.token_source), *_node_options(request.name, choices)))
@@ -184,11 +185,22 @@ def _serve(setup: BalancerSetup, text: str, swap: Swap | None, keepalived: str |
         setup.share_address(keepalived)
 
 
-def _checked(loaded: Settings, file: Path) -> tuple[file_check.Checked, Report]:
+def _harms(request: Request, setup: BalancerSetup) -> Harms:
+    """Before the swap, the last good files are those of `--prepare`, which no HAProxy has run."""
+    if not request.may_swap:
+        return Harms.NEVER
+    return Harms.IF_NEW if setup.haproxy_is_ours() else Harms.ALWAYS
+
+
+def _checked(
+    loaded: Settings, file: Path, accepted: tuple[str, ...], harms: Harms
+) -> tuple[file_check.Checked, Report]:
     # The agent that runs now may be Debian's. Its replacement has a gossip key.
-    report = Report(Options(is_for_init=True, accepted=(Kind.OPEN_GOSSIP.id,)))
+    report = Report(Options(is_for_init=True, accepted=(Kind.OPEN_GOSSIP.id, *accepted), harms=harms))
     with closing(RenderChild()) as child:
         checked = file_check.collect(loaded, file, Renderer(child), report)
+    if report.refusal:
+        raise SetupRefused(report.refusal)
     report.end(loaded.proxy.template_file)
     return checked, report
 

@@ -18,9 +18,9 @@ from rosterd.api.status import day_of
 from rosterd.certificates.admission import Admission, uncovered
 from rosterd.certificates.changes import Wanted, covers
 from rosterd.certificates.folder import NOTHING_FOUND
-from rosterd.cli.check_report import USUAL, Options, Report
+from rosterd.cli.check_report import USUAL, Options, Report, check_accepted
 from rosterd.cli.dry_run import check_against_daemon, revision_of
-from rosterd.cli.review import review
+from rosterd.cli.new_harms import reviewed
 from rosterd.compat import OldName
 from rosterd.config.files import load_within
 from rosterd.config.ignored_settings import ignored_settings
@@ -30,7 +30,6 @@ from rosterd.config.renderer import Renderer
 from rosterd.config.review.binds import closed_check_port, contradicted_binds
 from rosterd.config.review.finding import Finding, fact_and_remedy, of_sentences
 from rosterd.config.review.kinds import Kind
-from rosterd.config.review.server_lines import unequal_static_weights
 from rosterd.config.review.sticky_clients import has_own_stickiness
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rule_files import ignored_heads
@@ -67,7 +66,7 @@ def check(settings_file: Path | None, child: RenderChild, options: Options = USU
     report = Report(options)
     template_file = None
     try:
-        options.check_accepted()
+        check_accepted(options.accepted)
         with _stand_ins(options) as stand_ins:
             loaded = load_within(settings_file, partial(_amended, options.template_file, stand_ins))
             template_file = loaded.proxy.template_file
@@ -118,7 +117,7 @@ def collect(
     samples = [sample_backends(sampled, ()), sample_backends(sampled)]
     texts = [asyncio.run(_text_of(renderer, sampled, backends)) for backends in samples]
     # An error ends the command, so these come first: one run shows all that a file needs.
-    report.add(asyncio.run(review(renderer, sampled, is_strict=options.is_strict, is_for_init=options.is_for_init)))
+    report.add(reviewed(renderer, revision, settings_file, options))
     revision.check_rules()
     check_against_daemon(revision)
     tried = texts
@@ -180,7 +179,6 @@ def _of_settings(settings: Settings) -> Iterator[Finding]:
         yield Finding(Kind.IGNORED_VARIABLE, fact, "if you meant one, write ROSTERD_SECTION__KEY", place=variable)
     yield from of_sentences(Kind.AMBIGUOUS_PORT, ambiguous_ports(services))
     yield from of_sentences(Kind.DOUBTFUL_VALUE, doubtful_values(services, settings.proxy.last_server_grace_s))
-    yield from unequal_static_weights(services)
     yield from of_sentences(Kind.MAINTENANCE_HEADERS, ignored_heads(settings))
     if not settings.policy.networks and asyncio.run(_gossip_is_open(settings)):
         yield Finding(Kind.OPEN_GOSSIP, *fact_and_remedy(OPEN_GOSSIP), place="policy.networks")

@@ -6,15 +6,28 @@ import json
 from collections.abc import Iterable
 from dataclasses import dataclass
 from difflib import get_close_matches
+from enum import Enum, auto
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
 from rosterd.config.review.failures import findings_of
 from rosterd.config.review.finding import Finding
 from rosterd.config.review.kinds import Kind, Level
+from rosterd.config.review.repeats import once_each, without_samples
 from rosterd.errors import ProxyError
+
+if TYPE_CHECKING:
+    from rosterd.settings import Settings
+
+
+class Harms(Enum):
+    """When a harmful finding is an error."""
+
+    NEVER = auto()
+    IF_NEW = auto()
+    ALWAYS = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,24 +43,29 @@ class Options:
     lacks_secrets: bool = False
     is_for_init: bool = False
     """`init` judges the ports itself, and removes the sockets of the HAProxy that it replaces."""
+    harms: Harms = Harms.IF_NEW
+    good_settings: Settings | None = None
+    """Those of the last good files, if the files on disk no longer have them."""
 
-    def check_accepted(self) -> None:
-        """Raise a usage error for an id that is unknown, or that of an error."""
-        levels = {kind.id: kind.level for kind in Kind}
-        for given in self.accepted:
-            if given not in levels:
-                close = get_close_matches(given, levels, n=1)
-                remedy = f"did you mean {close[0]}?" if close else "each warning ends with its id"
-                raise click.UsageError(f"--accept: no finding has the id {given!r}: {remedy}")
-            if levels[given] is Level.ERROR:
-                raise click.UsageError(f"--accept: {given} is an error: only warnings and notes can be accepted")
-
-    def level_of(self, kind: Kind) -> Level:
-        """Return `ERROR` for a kind that fails the check with these options, and else `WARNING` or `NOTE`."""
-        if kind.level in (Level.ERROR, Level.NOTE):
-            return kind.level
-        fails = self.fails_on_warning or (self.is_strict and kind.level is Level.OBSTACLE)
+    def level_of(self, finding: Finding) -> Level:
+        """Return `ERROR` for a finding that fails the check with these options, and else `WARNING` or `NOTE`."""
+        level = finding.kind.level
+        if level in (Level.ERROR, Level.NOTE):
+            return level
+        fails = finding.harm or self.fails_on_warning or (self.is_strict and level is Level.OBSTACLE)
         return Level.ERROR if fails else Level.WARNING
+
+
+def check_accepted(accepted: Iterable[str]) -> None:
+    """Raise a usage error for the id of an error. An unknown id may be another release's, so it fails nothing."""
+    levels = {kind.id: kind.level for kind in Kind}
+    for given in accepted:
+        if given not in levels:
+            close = get_close_matches(given, levels, n=1)
+            remedy = f"did you mean {close[0]}?" if close else "remove it"
+            click.echo(f"rosterd: warning: --accept: no finding has the id {given!r}: {remedy}", err=True)
+        elif levels[given] is Level.ERROR:
+            raise click.UsageError(f"--accept: {given} ends the check, and cannot be accepted")
 
 
 USUAL: Final = Options()
@@ -61,12 +79,18 @@ class Report:
         self._findings: list[Finding] = []
 
     def add(self, findings: Iterable[Finding]) -> None:
-        for finding in findings:
-            if finding.kind.id in self.options.accepted:
-                continue
-            self._findings.append(finding)
-            if not self.options.as_json:
+        added = [each for each in without_samples(list(findings)) if each.kind.id not in self.options.accepted]
+        self._findings += added
+        if not self.options.as_json:
+            for finding in once_each(added):
                 _print(finding)
+
+    @property
+    def refusal(self) -> str:
+        """What to do about the harmful findings that are errors; empty if there is none."""
+        if harmful := [each for each in self._findings if each.harm]:
+            return f"remove the causes of the errors above, or add {_accepting(harmful)}"
+        return ""
 
     @property
     def cannot_start(self) -> bool:
@@ -80,27 +104,29 @@ class Report:
 
     def end(self, template_file: Path) -> int:
         """Print the last line, which scripts read, or the JSON. Return the exit code."""
-        kinds = dict.fromkeys(finding.kind for finding in self._findings)
-        failing = [kind.id for kind in kinds if self.options.level_of(kind) is Level.ERROR]
+        failing = [each for each in self._findings if self.options.level_of(each) is Level.ERROR]
         if self.options.as_json:
             self._print_json(has_passed=not failing)
-        elif self.cannot_start:
-            verdict = "HAProxy will not start until you remove the causes that are named first above"
-            click.echo(f"rosterd: {verdict}", err=True)
-        elif failing:
-            options = " ".join(f"--accept {each}" for each in failing)
-            click.echo(f"rosterd: the warnings fail this check: remove their causes, or add {options}", err=True)
+        elif self.cannot_start or failing:
+            click.echo(f"rosterd: {self._verdict(failing)}", err=True)
         else:
             click.echo(f"settings, template {template_file} and the configuration made from them are valid")
         if self.cannot_start and self.options.is_strict:
             return ProxyError.exit_code
         return 1 if failing else 0
 
+    def _verdict(self, failing: Iterable[Finding]) -> str:
+        if self.cannot_start:
+            return "HAProxy will not start until you remove the causes that are named first above"
+        if self.options.fails_on_warning:
+            return f"the warnings fail this check: remove their causes, or add {_accepting(failing)}"
+        return self.refusal
+
     def _print_json(self, *, has_passed: bool) -> None:
         rows = [
             {
                 "id": each.kind.id,
-                "level": self.options.level_of(each.kind).value,
+                "level": self.options.level_of(each).value,
                 "place": each.place,
                 "fact": each.fact,
                 "remedy": each.remedy,
@@ -110,11 +136,16 @@ class Report:
         click.echo(json.dumps({"passed": has_passed, "findings": rows}, indent=2))
 
 
+def _accepting(findings: Iterable[Finding]) -> str:
+    return " ".join(dict.fromkeys(f"--accept {each.kind.id}" for each in findings))
+
+
 def _print(finding: Finding) -> None:
     text = f"{finding.fact}: {finding.remedy} [{finding.kind.id}]"
+    level = "error" if finding.harm else "warning"
     if finding.kind.level is Level.NOTE:
         click.echo(f"note: {text}")
     elif finding.fact.startswith(f"{finding.place} "):
-        click.echo(f"rosterd: warning: {text}", err=True)
+        click.echo(f"rosterd: {level}: {text}", err=True)
     else:
-        click.echo(f"rosterd: warning: {finding.place}: {text}", err=True)
+        click.echo(f"rosterd: {level}: {finding.place}: {text}", err=True)

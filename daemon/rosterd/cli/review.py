@@ -105,10 +105,10 @@ def _of_machine(text: str, proxy: ProxySettings, version: Version, is_for_init: 
         else:
             why = f"{who} has port {port}: stop it before this balancer starts"
             obstacles.append(obstacle(Kind.PORT_TAKEN, (number, words), why))
-    for (number, _), why in lost_logs(text, proxy):
-        warnings.append(Finding(Kind.LOST_LOG, *fact_and_remedy(why), lines[number - 1]))
-    for (number, _), why in failing_sources(text, proxy, running):
-        warnings.append(Finding(Kind.USESRC_FAILS, *fact_and_remedy(why), lines[number - 1]))
+    for (number, words), why in lost_logs(text, proxy):
+        warnings.append(Finding(Kind.LOST_LOG, *fact_and_remedy(why), lines[number - 1], harm=words))
+    for (number, words), why in failing_sources(text, proxy, running):
+        warnings.append(Finding(Kind.USESRC_FAILS, *fact_and_remedy(why), lines[number - 1], harm=words))
     return [*obstacles, *warnings]
 
 

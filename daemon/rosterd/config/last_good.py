@@ -132,7 +132,7 @@ async def first_rollout(
     is_unchanged = good_settings == settings and not text.error and text.template() == kept
     if kept is None or is_unchanged:
         return EditRollout(await renderer.revision(settings, text.template()), None)
-    good = await _last_good(good_settings, kept, renderer)
+    good = await last_good_revision(good_settings, kept, renderer)
     try:
         revision = await renderer.revision(settings, text.template())
         if good is not None:
@@ -144,7 +144,8 @@ async def first_rollout(
     return EditRollout(revision, good)
 
 
-async def _last_good(settings: Settings, kept: Template, renderer: Renderer) -> ConfigRevision | None:
+async def last_good_revision(settings: Settings, kept: Template, renderer: Renderer) -> ConfigRevision | None:
+    """Return the kept template with these settings; None if it cannot be rendered with them."""
     with contextlib.suppress(SettingsError, TemplateError):
         return await renderer.revision(settings, kept)
     # After a rollback, the copy has the shipped template of a later version, whose variables may not exist here.

@@ -43,6 +43,7 @@ class Request:
     is_dry_run: bool
     shows_diff: bool
     as_json: bool
+    accepted: tuple[str, ...] = ()
 
     @property
     def folder(self) -> Path:
@@ -81,7 +82,7 @@ def _validate_and_install(
     request: Request, changes: Sequence[edit.Change], daemon: Daemon, user: pwd.struct_passwd
 ) -> None:
     keepalived = checked_port.configuration()
-    tried = Trial(request.settings_file, changes, user, keepalived).run()
+    tried = Trial(request.settings_file, changes, user, keepalived, request.accepted).run()
     if request.is_dry_run or not changes:
         return
     _on_stop_signals(signal.default_int_handler)

@@ -30,8 +30,9 @@ from rosterd.config.files import load_within
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
 from rosterd.config.review.kinds import Kind
-from rosterd.errors import EditRefused, RosterdError
+from rosterd.errors import EditRefused, RosterdError, SettingsError
 from rosterd.proxy.process import listening_process
+from rosterd.settings import Settings, load
 from rosterd.system.network import read_addresses
 
 _CLONE_NEWNS: Final = 0x20000
@@ -59,6 +60,7 @@ class Trial:
     changes: Sequence[edit.Change]
     user: pwd.struct_passwd
     keepalived: str
+    accepted: tuple[str, ...] = ()
 
     def run(self) -> Tried:
         """Print the warnings of the check. Raises `EditRefused` with its error."""
@@ -93,22 +95,31 @@ class Trial:
 
     def _answer(self, copy: Path, writer: Connection) -> None:
         try:
+            before = self._present_settings()
             _mount_privately(copy, self.settings_file.parent)
             _become(self.user)
             with redirect_stdout(sys.stderr):
-                answer = asdict(self._checked())
+                answer = asdict(self._checked(before))
         except RosterdError as error:
             answer = {"error": str(error)}
         writer.send_bytes(json.dumps(answer).encode())
 
-    def _checked(self) -> Tried:
+    def _present_settings(self) -> Settings | None:
+        """Read them without a thread, which would stay outside the mount namespace."""
+        with suppress(SettingsError):
+            return load(self.settings_file)
+        return None
+
+    def _checked(self, before: Settings | None) -> Tried:
         loaded = load_within(self.settings_file)
-        if listening_process(loaded.proxy.master_socket):
-            options = Options(accepted=(Kind.CLOSED_CHECK_PORT.id,))
-        else:  # `init` deals with an old HAProxy, and replaces Debian's agent
-            options = Options(is_for_init=True, accepted=(Kind.OPEN_GOSSIP.id,))
+        # `init` deals with an old HAProxy, and replaces Debian's agent.
+        is_for_init = not listening_process(loaded.proxy.master_socket)
+        needless = Kind.OPEN_GOSSIP if is_for_init else Kind.CLOSED_CHECK_PORT
+        report = Report(Options(is_for_init=is_for_init, accepted=(needless.id, *self.accepted), good_settings=before))
         with closing(RenderChild()) as child:
-            checked = check.collect(loaded, self.settings_file, Renderer(child), Report(options))
+            checked = check.collect(loaded, self.settings_file, Renderer(child), report)
+        if report.refusal:
+            raise EditRefused(report.refusal)
         needed = needing_servers(loaded.services)
         return Tried(
             runtime_socket=str(loaded.proxy.runtime_socket),

@@ -13,6 +13,9 @@ class Finding(NamedTuple):
 
     `place` is a file, perhaps with a line number, or a key or a variable. A rule that reads the rendered configuration
     gives the `line` that it is about instead, from which the review finds the place.
+
+    A finding with a `harm` is an error unless the last good files have the same one. That text leaves out what an edit
+    may change while the harm stays.
     """
 
     kind: Kind
@@ -20,6 +23,7 @@ class Finding(NamedTuple):
     remedy: str
     line: str = ""
     place: str = ""
+    harm: str = ""
 
 
 def fact_and_remedy(sentence: str) -> tuple[str, str]:

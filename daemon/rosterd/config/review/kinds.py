@@ -12,18 +12,19 @@ class Level(Enum):
     """The weight of a finding, from the gravest down. The values are the manual's words."""
 
     ERROR = "error"
+    HARM = "error if new"
     OBSTACLE = "warning; error with `--strict`"
     WARNING = "warning"
     NOTE = "note"
 
 
-ERROR, OBSTACLE, WARNING, NOTE = Level
+ERROR, HARM, OBSTACLE, WARNING, NOTE = Level
 
 
 class Kind(Enum):
     """A row has the id, the level, and the place in `docs/reference`.
 
-    Never raise the level in a released row: upgrades depend on the exit code.
+    Never raise a released row above `HARM`: upgrades depend on the exit code.
     """
 
     # Errors
@@ -40,8 +41,8 @@ class Kind(Enum):
     PORT_TAKEN = "port-taken", OBSTACLE
     PORT_SHARED = "port-shared", WARNING
     CLOSED_CHECK_PORT = "closed-check-port", WARNING, "../setups/shared-address.md"
-    LOST_LOG = "lost-log", WARNING
-    USESRC_FAILS = "usesrc-fails", WARNING
+    LOST_LOG = "lost-log", HARM
+    USESRC_FAILS = "usesrc-fails", HARM
     STALE_MOUNT = "stale-mount", WARNING
 
     # Servers and their traffic
@@ -49,12 +50,12 @@ class Kind(Enum):
     SECOND_WRITER = "second-writer", WARNING
     JOIN_EMPTIES_TABLE = "join-empties-table", WARNING
     NO_HEALTH_CHECK = "no-health-check", WARNING
-    UNEQUAL_WEIGHTS = "unequal-weights", WARNING, "traffic.md#weights"
+    UNEQUAL_WEIGHTS = "unequal-weights", HARM, "traffic.md#weights"
     DIFFERENT_OPTIONS = "different-options", WARNING
     DIFFERENT_PORT = "different-port", WARNING
     FIXED_USE_SERVER = "fixed-use-server", WARNING
     SERVER_HOST_NAME = "server-host-name", WARNING, "templates.md#servers-by-host-name"
-    TAG_WITHOUT_DEFAULT = "tag-without-default", WARNING, "templates.md#tags-of-members"
+    TAG_WITHOUT_DEFAULT = "tag-without-default", HARM, "templates.md#tags-of-members"
     MISSING_COOKIE = "missing-cookie", WARNING
     DRAIN_CUTS_REQUESTS = "drain-cuts-requests", WARNING, "traffic.md#a-templates-own-cookie"
     LEAVE_FAILS_REQUESTS = "leave-fails-requests", WARNING, "traffic.md#a-templates-own-cookie"

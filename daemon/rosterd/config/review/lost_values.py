@@ -60,4 +60,5 @@ def _finding(title: str, tag: str, keyword: str, following: str, line: ConfigLin
         f"in {title}, `{keyword}` loses its value if a member lacks the tag {tag}{effect}",
         f'give a default, as in `{keyword} {{{{ {variable} or "VALUE" }}}}`',
         line.text,
+        harm=f"{keyword} of {title}",
     )

@@ -45,6 +45,7 @@ def unequal_weights(proxy: Proxy, service: ServiceSettings) -> Iterator[Finding]
         f"in {proxy.title}, {_members_weight(service)}, but {theirs}",
         f"for equal shares, write {remedy}",
         proxy.head.heading,
+        harm=_unmeant_weight(service),
     )
 
 
@@ -57,7 +58,12 @@ def unequal_static_weights(services: Iterable[ServiceSettings]) -> Iterator[Find
                 f"with `{service.weighted_by}`, {_members_weight(service)}, but a static server has {service.weight}",
                 f"for equal shares, write `weight = {full_weight(service)}`",
                 place=f"services[{number}].weight",
+                harm=_unmeant_weight(service),
             )
+
+
+def _unmeant_weight(service: ServiceSettings) -> str:
+    return "" if "weight" in service.model_fields_set else f"weight of {service.name}"
 
 
 def _members_weight(service: ServiceSettings) -> str:

@@ -14,6 +14,11 @@ argument_specs:
         type: list
         elements: str
         default: []
+      rosterd_balancer_accept:
+        description: The ids of the findings of rosterd check to live with.
+        type: list
+        elements: str
+        default: []
       rosterd_balancer_swap:
         description: Whether to replace an old HAProxy. If false, the balancer is only prepared.
         type: bool

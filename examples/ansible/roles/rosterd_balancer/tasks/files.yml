@@ -51,7 +51,8 @@
     that: rosterd_balancer_edit.rc == 0 or (ansible_check_mode and rosterd_balancer_edit.rc == 2)
     fail_msg: >-
       {{ (rosterd_balancer_edit.stderr or rosterd_balancer_edit.msg).splitlines()
-      + (['With Ansible, name the backends in rosterd_balancer_allow_down.'] if '--allow-down' in rosterd_balancer_edit.stderr else []) }}
+      + (['With Ansible, name the backends in rosterd_balancer_allow_down.'] if '--allow-down' in rosterd_balancer_edit.stderr else [])
+      + (['With Ansible, name the ids in rosterd_balancer_accept.'] if 'add --accept' in rosterd_balancer_edit.stderr else []) }}
     quiet: true
 
 - name: Show the warnings of rosterd check

@@ -28,7 +28,7 @@
       ansible.builtin.command:
         argv: >-
           {{ ['rosterd', 'init', '--json', '--swap' if rosterd_balancer_swap | bool else '--prepare']
-          + (['--join', '-'] if rosterd_balancer_token else []) + rosterd_balancer_options }}
+          + (['--join', '-'] if rosterd_balancer_token else []) + rosterd_balancer_accepting + rosterd_balancer_options }}
         stdin: "{{ rosterd_balancer_token }}"
       register: rosterd_balancer_init
       no_log: true
