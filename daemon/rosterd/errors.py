@@ -6,13 +6,20 @@ convert the exceptions of libraries to these classes, so that `except RosterdErr
 
 from __future__ import annotations
 
-from typing import ClassVar
+from typing import ClassVar, Self
 
 
 class RosterdError(Exception):
     """The base class of all exceptions that this project raises on purpose."""
 
     exit_code: ClassVar[int] = 1
+
+    for_log: str = ""
+    """The text for the log and the API, where they must not get one that may quote a secret of the template."""
+
+    def logged_as(self, text: str) -> Self:
+        self.for_log = text
+        return self
 
 
 class RecordingError(RosterdError):

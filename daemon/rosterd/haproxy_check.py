@@ -18,6 +18,7 @@ from rosterd.proxy.config_check import check, mirror_of
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.diagnostics import explain
 from rosterd.proxy.config_text.state_file import NO_HEALTH
+from rosterd.proxy.config_text.without_values import refusal_without_values
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.proxy.start_check import try_start
@@ -47,7 +48,7 @@ async def check_text(proxy: ProxySettings, text: str, template: str, copies: Cop
 async def check_server_lines(renderer: Renders, revision: ConfigRevision) -> None:
     """Raise `TemplateError` if HAProxy refuses the template's server lines, or a service that members may declare.
 
-    The usual check before a reload reports all other mistakes.
+    The usual check before a reload reports all other mistakes. The error is for the log, and quotes no value.
     """
     settings = revision.settings
 
@@ -56,13 +57,13 @@ async def check_server_lines(renderer: Renders, revision: ConfigRevision) -> Non
         try:
             await _validate(settings.proxy, text, {})
         except ConfigRefused as refused:
-            return explain(str(refused), str(settings.proxy.config_file), text, revision.template.source)
+            return refusal_without_values(str(refused), str(settings.proxy.config_file), text, revision.template.source)
         except (ProxyBinaryError, OSError):
             pass
         return ""
 
     if (why := await refusal(revision.with_samples(), SAMPLES)) and not await refusal(revision, ()):
-        raise TemplateError(f"{revision.template.label}: HAProxy refuses the text with sample servers: {why}")
+        raise TemplateError(f"{revision.template.label}: with sample servers, {why}")
 
 
 def master_of(proxy: ProxySettings) -> Master:

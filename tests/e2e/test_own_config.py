@@ -62,7 +62,7 @@ def test_tutorial_runs_as_printed_and_loses_no_request(lab):
 
     log = site.log()
     reloads = [line["lines_added"] for line in log if line["event"] == "proxy.reloaded"]
-    assert reloads == [[f"backend web: http-response set-header X-Edit {edit}"] for edit in (0, 10)]
+    assert reloads == [["backend web: http-response set-header"]] * 2
     assert sum(line.get("message") == "Reloading HAProxy" for line in log) == 2, "HAProxy's own count"
 
     reader.follow("clean-up")

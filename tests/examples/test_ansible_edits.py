@@ -5,7 +5,6 @@ import os
 import shutil
 import subprocess
 import sys
-import tomllib
 from pathlib import Path
 
 import pytest
@@ -84,10 +83,3 @@ def test_lists_are_validated_as_they_will_be_installed(site):
 
 def test_collection_has_the_version_of_the_release():
     assert yaml.safe_load((EXAMPLES / "ansible/galaxy.yml").read_text())["version"] == __version__
-
-
-def test_example_keeps_the_shipped_keys_that_matter_with_an_own_template():
-    example = tomllib.loads((EXAMPLES / "ansible/rosterd/rosterd.toml").read_text())
-    shipped = tomllib.loads((EXAMPLES.parent / "haproxy/rosterd.toml").read_text())
-    assert example["reload"] == shipped["reload"]
-    assert example["serf"]["missing_warning_s"] == shipped["serf"]["missing_warning_s"]

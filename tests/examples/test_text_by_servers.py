@@ -104,9 +104,7 @@ def test_acl_with_the_addresses_of_members_is_updated_by_a_reload(started: Start
     assert status_with(balancer, first.address)[0] == 200
     assert reloads(balancer) - before == 2
     line = balancer.daemon.events("proxy.reloaded")[-1]
-    assert line["lines_removed"] == [
-        f"backend nodes: acl is_member hdr(x-node) -m str {' '.join(sorted_of(first, second))}"
-    ]
+    assert line["lines_removed"] == ["backend nodes: acl"]
     assert balancer.daemon.end() == 0
     third = balancer.add_web()
     balancer.daemon.start()
@@ -155,7 +153,7 @@ def test_on_text_warn_writes_changed_text_without_a_reload(started: Started) -> 
     second = join(balancer)
     balancer.until(lambda: second.address in balancer.haproxy.config.read_text(encoding="utf-8"), "the new file")
     event = balancer.daemon.wait_event("text.not_applied", mark)
-    assert [second.address in line for line in event["lines_added"]] == [True]
+    assert event["lines_added"] == ["backend nodes: acl"]
     assert status_with(balancer, second.address)[0] == 403
     balancer.daemon.only_event("text.not_applied", mark)
     left = balancer.daemon.status()["plan"]["left"]
@@ -300,7 +298,7 @@ def test_plan_of_an_edit_agrees_with_the_reload_of_the_daemon(started: Started) 
         line = balancer.daemon.wait_event("proxy.reloaded", mark)
         assert line["reasons"] == [reason["detail"] for reason in plan["reasons"]]
         assert len(line["lines_added"]) + len(line["lines_removed"]) == plan["lines_total"]
-        assert any("http-response set-header x-edited" in each for each in line["lines_added"])
+        assert any(each.endswith(": http-response set-header") for each in line["lines_added"])
         balancer.wait_converged()
         assert planned_with(balancer, edit)[0] == 0
     assert balancer.get()[2]["x-edited"] == "alone"

@@ -32,7 +32,7 @@ def test_counters_continue_after_each_reload(tmp_path: Path) -> None:
         balancer.settings["proxy"]["keep_counters"] = True
         balancer.write_settings()
         if version_of(balancer.running().version) < KEPT_SINCE:
-            assert "guid" in balancer.daemon.wait_event("config.candidate_rejected", mark)["error"]
+            assert "`guid`" in balancer.daemon.wait_event("config.candidate_rejected", mark)["error"]
             assert balancer.daemon.status()["haproxy"]["keeps_counters"] is False
             return
         assert "stats-file" not in str(balancer.daemon.wait_event("proxy.reloaded", mark)["warnings"])

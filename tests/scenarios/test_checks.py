@@ -71,7 +71,7 @@ def test_host_of_the_check_follows_the_hosts_without_a_reload(balancer, web):
 def test_server_line_that_haproxy_refuses_is_rejected_before_there_is_a_member(balancer):
     good, mark = balancer.template.read_text(), balancer.daemon.mark()
     balancer.edit_template(good.replace(" id {{ server.id }} ", " id {{ server.id }} nonsense "))
-    assert "nonsense" in balancer.daemon.wait_event("config.candidate_rejected", mark)["error"]
+    assert "`server`" in balancer.daemon.wait_event("config.candidate_rejected", mark)["error"]
     balancer.edit_template(good)
     balancer.daemon.wait_event("config.candidate_accepted", mark)
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from rosterd.config.template_rules import without_quote
 from testbed.balancer import Balancer, Json, replace, throughout
 from testbed.shipped import OUTLINE, SHIPPED_SOURCE
 
@@ -106,12 +107,13 @@ def test_broken_template_is_rejected_and_changes_nothing(balancer: Balancer, lin
     replace(balancer.template, edited(balancer, line))
     event = rejected(balancer, mark)
     error = event["error"]
-    assert event["lines_added"] == (["frontend traffic: bogus keyword"] if "bogus" in line else [])
+    assert event["lines_added"] == (["frontend traffic: …"] if "bogus" in line else [])
     assert event["lines_removed"] == []
     # HAProxy's error names its own file, in which the line comes after the same one as in the template.
     file = balancer.haproxy.config if "bogus" in line else balancer.template
     assert f"{file}:{line_number(file, AFTER) + 1}" in error
-    assert reason in error
+    assert "run `rosterd check`" in error
+    assert reason in balancer.daemon.command("check").stderr
     throughout(lambda: untouched(balancer) == before, 0.7, "the file and the worker")
     balancer.daemon.only_event("config.candidate_rejected", mark)
 
@@ -251,7 +253,7 @@ def test_sighup_tries_a_rejected_edit_again(balancer: Balancer) -> None:
     """The edit needs a file that was missing before. Template and settings have not changed since."""
     page, mark = balancer.directory / "page.http", balancer.daemon.mark()
     replace(balancer.template, edited(balancer, f"{GOOD_LINE}    errorfile 500 {page}\n"))
-    assert str(page) in rejected(balancer, mark)["error"]
+    assert "`errorfile`" in rejected(balancer, mark)["error"]
     page.write_text("HTTP/1.0 500 Sorry\r\n\r\nsorry\n")
     throughout(lambda: header(balancer) is None, 0.7, "the template as it was")
     assert balancer.daemon.process is not None
@@ -295,7 +297,7 @@ def test_template_that_can_never_work_is_rejected_by_check_and_daemon_alike(
     assert words in error
     refused = balancer.daemon.command("check")
     assert (refused.returncode, refused.stdout) == (4, "")
-    assert [line.removeprefix("rosterd: ") for line in refused.stderr.splitlines()] == error.splitlines()
+    assert [without_quote(line.removeprefix("rosterd: ")) for line in refused.stderr.splitlines()] == error.splitlines()
     throughout(lambda: untouched(balancer) == before, 0.7, "the file and the worker")
 
 

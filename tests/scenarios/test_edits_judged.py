@@ -151,10 +151,10 @@ def test_edit_with_warnings_of_haproxy_is_applied_and_the_warnings_are_reported(
     mark = balancer.daemon.mark()
     balancer.edit_template(balancer.template.read_text() + "backend strange\n    option forwardfor\n    mode tcp\n")
     warnings = balancer.daemon.wait_event("proxy.reloaded", mark)["warnings"]
-    assert any("strange" in warning and "forwardfor" in warning for warning in warnings)
+    assert any("run `rosterd check`" in warning for warning in warnings)
     checked = balancer.daemon.command("check")
     assert checked.returncode == 0
-    assert "rosterd: warning: " in checked.stderr
+    assert all(words in checked.stderr for words in ("rosterd: warning: ", "strange", "forwardfor"))
 
 
 def test_check_and_daemon_accept_and_reject_the_same_edits(balancer: Balancer) -> None:
@@ -176,7 +176,7 @@ def test_check_and_daemon_accept_and_reject_the_same_edits(balancer: Balancer) -
     assert checked.returncode == 6
     for error in (rejected, checked.stderr):
         assert "this machine does not have the address 192.0.2.77" in error
-        assert f"is: bind 192.0.2.77:8077, from line {len(relative.splitlines()) + 2} of the template" in error
+        assert f", from line {len(relative.splitlines()) + 2} of the template" in error
     kept = balancer.directory / "haproxy.cfg.rejected"
     assert str(kept) in rejected
     assert "192.0.2.77" in kept.read_text()

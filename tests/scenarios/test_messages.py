@@ -83,7 +83,7 @@ def test_rejected_edit_is_sent_without_its_lines_while_another_receiver_hangs(tm
         assert balancer.daemon.command("maint", "--service", "nodes").returncode == 0
         balancer.edit_template(f"{balancer.template.read_text()}\nbackend extra\n    hunter2 yes\n")
         message = wait_message(balancer, hook, "edit rejected")
-        assert "hunter2" in balancer.daemon.status()["blueprint"]["error"]
+        assert "unknown keyword" in balancer.daemon.status()["blueprint"]["error"]
         assert "hunter2" not in message
         assert "rosterd check" in message
         assert hook.messages == [message]

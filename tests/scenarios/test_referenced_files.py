@@ -170,10 +170,10 @@ def test_rejected_list_holds_up_no_join_edit_or_restart(site):
         site.changed_file("CR", rejected=True)
         assert site.daemon.command("reload").returncode == 6
         replace(site.list, f"{NEW}\nnot-an-address\n")
-        assert site.changed_file("not-an-address", rejected=True)["file"] == str(site.list)
+        assert site.changed_file("of file", rejected=True)["file"] == str(site.list)
         assert site.daemon.command("status", "--check").returncode == 1
         refused = site.daemon.command("reload")
-        assert (refused.returncode, "not-an-address" in refused.stderr) == (6, True)
+        assert (refused.returncode, f"{site.list} is rejected" in refused.stderr) == (6, True)
         site.wait_served(site.add_web())
         assert site.worker == worker
 
@@ -295,7 +295,7 @@ def in_replaced_folder(site):
     shutil.rmtree(site.lists)
     site.lists.mkdir()
     site.list.write_text("not-an-address\n")  # the status shows when this is read, and it starts no minute
-    site.changed_file("not-an-address", rejected=True)
+    site.changed_file("of file", rejected=True)
     replace(site.list, f"{OLD}\n")
     site.wait_no_changed_file()
     yield site.list

@@ -149,7 +149,7 @@ def test_service_that_the_template_names_cannot_be_removed_from_the_settings(bal
     mark = balancer.daemon.mark()
     set_services(balancer, NODES)
     rejected = balancer.daemon.wait_event("config.candidate_rejected", mark)
-    assert "unable to find required use_backend: 'shop'" in rejected["error"]
+    assert "unable to find required use_backend" in rejected["error"]
     assert balancer.answering(host="shop.example.org") == {shop.address}
     assert balancer.daemon.events("servers.changed", mark) == []
 

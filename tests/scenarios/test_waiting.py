@@ -240,7 +240,7 @@ def test_last_server_has_one_grace_period_in_each_outage(tmp_path):
 def test_declared_site_has_its_grace_period_and_needs_no_reload_where_haproxy_adds_backends(tmp_path):
     shipped = tomllib.loads((HAPROXY_HOME / "rosterd.toml").read_text())
     settings = {
-        "proxy": {key: shipped["proxy"][key] for key in ("last_server_grace_s", "unrouted", "trusted_proxies")},
+        "proxy": {"last_server_grace_s": 5, "unrouted": "not_found"},
         "services": shipped["services"],
         "declared": [{"hosts": ["*.apps.test"], "max_waiting": 2}],
     }

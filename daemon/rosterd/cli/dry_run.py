@@ -76,7 +76,7 @@ from rosterd.policy.inputs import with_nodes
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.host_map import hosts_in
 from rosterd.proxy.config_text.node_comments import nodes_in
-from rosterd.proxy.runtime_api.actions import lines_of
+from rosterd.proxy.runtime_api.actions import shown_lines_of
 from rosterd.proxy.runtime_api.responses import read_address
 from rosterd.proxy.runtime_api.worker import OBSERVE_WITH_SESSIONS
 from rosterd.proxy.socket import HAProxySocket, observe
@@ -423,7 +423,7 @@ def _planned(situation: PlannerInput, status: schema.Status) -> Planned:
     errors = {tuple(row["commands"]): row["error"] for row in status.get("refused", [])}
     planned = next_plan(situation)
     actions = planned.plan.actions if isinstance(planned.plan, Runtime | Reload) else ()
-    refused = {action: errors[lines] for action in actions if (lines := tuple(lines_of(action))) in errors}
+    refused = {action: errors[lines] for action in actions if (lines := shown_lines_of(action)) in errors}
     return next_plan(replace(situation, context=replace(situation.context, refused=refused))) if refused else planned
 
 

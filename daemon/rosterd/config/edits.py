@@ -28,6 +28,7 @@ from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout
 from rosterd.config.rule_files import rule_files, with_rule_files_or_error
 from rosterd.config.template import Template
+from rosterd.config.template_rules import without_quote
 from rosterd.errors import RenderFailed, SettingsError, TemplateError
 from rosterd.members.table import EMPTY, Table
 from rosterd.policy.candidates import matching_members
@@ -166,10 +167,10 @@ class Edits:
             return False
         newest = self.rollout.newest
         if not isinstance(found, ConfigRevision):
-            self._refuse(str(found), KEPT)
+            self._refuse(found.for_log or str(found), KEPT)
             return False
         if found.broken_rules:
-            self._refuse("\n".join(found.broken_rules), USED if found == newest else KEPT)
+            self._refuse("\n".join(map(without_quote, found.broken_rules)), USED if found == newest else KEPT)
             return False
         if found in (newest, self.rollout.rejected):
             self.rollout.confirm(found)

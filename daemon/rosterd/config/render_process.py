@@ -111,11 +111,11 @@ class _Worker:
             texts = [text.encode("utf-8", "surrogateescape") for text in self._texts(request)]
         except TemplateError as error:
             status = ERROR
-            texts = [str(error).encode("utf-8", "replace")]
+            texts = [text.encode("utf-8", "replace") for text in (str(error), error.for_log)]
         except MemoryError:
             status = ERROR
             limit_mib = MAX_MEMORY // 1024**2
-            texts = [f"{request.template.label}: rendering takes more than {limit_mib} MiB of memory".encode()]
+            texts = [f"{request.template.label}: rendering takes more than {limit_mib} MiB of memory".encode(), b""]
         signal.setitimer(signal.ITIMER_PROF, 0)
         return status + LENGTH.pack(len(texts)) + b"".join(map(with_length, texts))
 

@@ -39,6 +39,9 @@ MAX_ERROR = 64 * 1024
 SERVERS_PER_SERVICE = 10
 """The text of a service is as much work as that of this many servers. `in_thread` counts work in servers."""
 
+_TEXTS_OF_ERROR = 2
+"""Its own, and that for the log."""
+
 _MAX_READ_BYTES = 256 * 1024
 _INVALID_RESPONSE = "the process that renders has sent an invalid answer"
 
@@ -251,13 +254,13 @@ async def _exchange(connection: socket.socket, request: bytes, count: int, max_t
 async def _read_response(connection: socket.socket, count: int, max_text: int) -> tuple[str, ...]:
     """Return the `count` texts of a response. Each length is bounded first, since the process runs templates."""
     status = await _read_exactly(connection, len(TEXTS))
-    expected_count = count if status == TEXTS else 1
-    if await _read_length(connection, maximum=count) != expected_count:
+    expected_count = count if status == TEXTS else _TEXTS_OF_ERROR
+    if await _read_length(connection, maximum=expected_count) != expected_count:
         raise _ProcessLost(_INVALID_RESPONSE)
     max_bytes = MAX_BYTES_PER_CHARACTER * max(max_text, MAX_ERROR)
     texts = [await _read_text(connection, max_bytes) for _ in range(expected_count)]
     if status == ERROR:
-        raise TemplateError(texts[0])
+        raise TemplateError(texts[0]).logged_as(texts[1])
     return tuple(texts)
 
 

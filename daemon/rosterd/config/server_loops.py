@@ -88,7 +88,7 @@ def separated(
     except (_Inseparable, TemplateError) as error:
         if separation.obstacle == str(error):  # the refusal itself has ended the rendering, so its line is known
             separation.obstacle = f"{place_of(template, error.__traceback__)}: {error}"
-        separation.record_obstacle(str(error))
+        separation.record_obstacle((isinstance(error, TemplateError) and error.for_log) or str(error))
     lines = [line for service in separation.wanted for line in separation.lines.get(service, ())]
     wanted_count = sum(len(servers) for servers in separation.wanted.values())
     if len(lines) != wanted_count:

@@ -36,6 +36,7 @@ from rosterd.config.template_analysis import Tree, Trees
 from rosterd.config.template_types import NAMES_IN_TEMPLATE, CheckView, ProxyView, Route, ServiceView, Variables
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Balancer, Server
+from rosterd.proxy.config_text.without_values import HIDDEN, line_keyword, run_check
 
 _OBJECT = re.compile(r"'(?:\w+\.)*(\w+) object'")
 _MISSING_KEY = re.compile(r"'dict object' has no attribute '(.+)'")
@@ -166,11 +167,20 @@ def generated(template: Template, variables: Variables, max_text: int, kind: typ
         yield from _bounded(compiled(template, kind).generate(values), max_text)
     except SecurityError as error:
         place = place_of(template, error.__traceback__)
-        raise TemplateError(f"{place}: {error}; templates are rendered in a sandbox: leave it out") from error
+        message = f"{error}; templates are rendered in a sandbox: leave it out"
+        raise _quoting_error(place, message, _line_at(template, place)) from error
     except (JinjaError, TypeError, ValueError, ArithmeticError, LookupError, AttributeError, RuntimeError) as error:
         # An expression or macro in a template can raise these; the traceback has the line, with the template's path.
         place = place_of(template, error.__traceback__)
-        raise TemplateError(f"{place}: {_plainly(str(error), _line_at(template, place))}") from error
+        line = _line_at(template, place)
+        raise _quoting_error(place, _plainly(str(error), line), line) from error
+
+
+def _quoting_error(place: str, message: str, line: str) -> TemplateError:
+    """Return the error for a message of Jinja, which may quote any value of the template."""
+    keyword = line_keyword(line)
+    what = "this line" if keyword == HIDDEN else f"this `{keyword}` line"
+    return TemplateError(f"{place}: {message}").logged_as(f"{place}: {what} cannot be rendered; {run_check()}")
 
 
 def place_of(template: Template, traceback: TracebackType | None) -> str:
@@ -346,7 +356,8 @@ def _syntax_errors(label: str) -> Iterator[None]:
     try:
         yield
     except TemplateSyntaxError as error:
-        raise TemplateError(f"{label}:{error.lineno}: {error.message}") from error
+        line = "".join((error.source or "").split("\n")[error.lineno - 1 : error.lineno])
+        raise _quoting_error(f"{label}:{error.lineno}", str(error.message), line) from error
     except (SyntaxError, RecursionError) as error:  # nested deeper than Python can follow
         raise TemplateError(f"{label}: cannot be compiled: {error}") from error
 

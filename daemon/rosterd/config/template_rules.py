@@ -36,6 +36,8 @@ from rosterd_node.shared.server_keywords import is_disabled, values_of
 
 MAX_RULES_SHOWN = 10
 
+_QUOTE = re.compile(r" \(line \d+ of the text with sample servers: ")
+
 _KINDS: tuple[tuple[str, IPv4Address | IPv6Address, int, AdminState], ...] = (
     ("ready", IPv4Address("192.0.2.11"), 37, AdminState.READY),
     ("ipv6", IPv6Address("2001:db8::11"), 211, AdminState.READY),
@@ -305,6 +307,11 @@ def _sentence(rule: BrokenRule, place: str) -> str:
         return f"{place}: {rule.what}: {rule.remedy}"
     quoted = " ".join(rule.text.split())
     return f"{place}: {rule.what}: {rule.remedy} (line {rule.line} of the text with sample servers: {quoted})"
+
+
+def without_quote(sentence: str) -> str:
+    """Return a broken rule without the line that it quotes, whose values may be secrets."""
+    return _QUOTE.split(sentence)[0]
 
 
 def place_of_line(line: str, template: Template) -> str:

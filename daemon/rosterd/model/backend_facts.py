@@ -41,8 +41,10 @@ class CheckFacts:
 
     @property
     def label(self) -> str:
-        """The name for a message, with the port if the check has one of its own."""
-        return f"{self.name} on port {self.port}" if self.port else self.name
+        """The name for a message, with the port if the check has one of its own. A query may hold a token."""
+        name, has_query, _ = self.name.partition("?")
+        name += "?…" if has_query else ""
+        return f"{name} on port {self.port}" if self.port else name
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -31,6 +31,7 @@ from rosterd.proxy.config_check import check
 from rosterd.proxy.config_file import ConfigFile, OverwrittenEdit
 from rosterd.proxy.config_text.server_definitions import server_definitions
 from rosterd.proxy.config_text.state_file import late_names_in
+from rosterd.proxy.failure_text import failure_for_log
 from rosterd.proxy.kept_state import LastState, ReloadContext, kept_counters, kept_health
 from rosterd.proxy.name_lookups import NameLookups
 from rosterd.proxy.referenced_files.references import Reference
@@ -245,9 +246,10 @@ class Installer:
             await self._restore(before, failure)
             if isinstance(failure, ReloadFailed) and lacks_reason(failure):
                 said = "\n".join(await tail.alerts())
-                raise (
-                    with_reason(failure, said) if said else type(failure)(f"{failure}: {tail.whereabouts}")
-                ) from failure
+                if said:
+                    raise with_reason(failure, said) from failure
+                message = f"{failure}: {tail.whereabouts}"
+                raise type(failure)(message).logged_as(message) from failure
             raise
         reload_s = self._clock() - started
         warnings = tuple(dict.fromkeys((*followed.warnings, *proof.warnings)))  # both often give the same
@@ -393,7 +395,8 @@ class Installer:
         try:
             is_restored, edit = await _to_its_end(partial(self._put_back, before))
         except ConfigFileError as error:
-            raise ConfigFileError(f"{failure}; and the last good file could not be put back: {error}") from failure
+            cause = failure_for_log(failure)
+            raise ConfigFileError(f"{cause}; and the last good file could not be put back: {error}") from failure
         self._log_overwritten(edit)
         if is_restored:
             log.info("config_file.restored", path=str(self.file.path))

@@ -68,7 +68,9 @@ def listener_problems(needs: Needs, held: Needs | None) -> Iterator[tuple[Line, 
 
 def _refuse(problems: Iterable[tuple[Line, str]], shown_as: Path) -> None:
     if found := sorted(problems):
-        raise ConfigRefused("\n".join(f"[{shown_as}:{number}] : {words}: {why}" for (number, words), why in found))
+        message = "\n".join(f"[{shown_as}:{number}] : {words}: {why}" for (number, words), why in found)
+        starts = (f"[{shown_as}:{number}] : {' '.join(words.split()[:2])}: {why}" for (number, words), why in found)
+        raise ConfigRefused(message).logged_as("\n".join(starts))  # only addresses, paths and users
 
 
 def _all_own(held: Needs) -> set[_Own]:

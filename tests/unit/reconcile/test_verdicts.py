@@ -189,9 +189,9 @@ async def test_each_candidate_has_a_back_off_of_its_own(on_trial: Rig) -> None:
     assert on_trial.rollout.retry_at == 102.0
 
 
-async def test_refusal_quotes_the_line_and_names_a_copy(rig: Rig) -> None:
+async def test_refusal_names_the_line_and_names_a_copy(rig: Rig) -> None:
     await rig.fail_reload(GOOD, ConfigRefused(f"[ALERT] (1) : config : parsing [{rig.file.path}:2] : unknown keyword"))
-    assert f"line 2 is: {GOOD.text.splitlines()[1].strip()}" in rig.parts.retries.error
+    assert f"{rig.file.path}:2 `{GOOD.text.splitlines()[1].split()[0]}`" in rig.parts.retries.error
     assert ConfigFile(Path(rig.parts.retries.error.rpartition(" ")[2]), rig.file.path.parent).read() == GOOD.text
 
 

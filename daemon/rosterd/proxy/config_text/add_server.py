@@ -16,6 +16,7 @@ from functools import lru_cache
 from rosterd.model import Options, ParsedConfig, ProxyOptions
 from rosterd.proxy.config_text.backend_facts import is_dynamic
 from rosterd.proxy.config_text.lines import unquoted
+from rosterd.proxy.config_text.without_values import without_free_text
 from rosterd.proxy.runtime_api.actions import MAX_OPTIONS, is_word
 from rosterd.proxy.runtime_api.master import (
     DEFAULTS_SINCE,
@@ -151,9 +152,9 @@ def _option_obstacles(options: Options, version: tuple[int, int]) -> Iterator[st
     for keyword in keywords_of(options):
         if is_refused_by_add_server(keyword, version):
             yield f"this HAProxy does not take '{keyword}' at run time"
-    for word in options:
+    for word, shown in zip(options, without_free_text(options), strict=True):
         if not is_word(word) and word == unquoted(word):
-            yield f"{word!r} cannot be part of a command"
+            yield f"{shown!r} cannot be part of a command"
 
 
 def _balance_obstacle(proxy: ProxyOptions) -> str:

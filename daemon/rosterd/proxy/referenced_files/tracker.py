@@ -22,6 +22,7 @@ from typing import TypeVar
 import structlog
 
 from rosterd.errors import ConfigRefused
+from rosterd.proxy.config_text.without_values import refusal_without_values
 from rosterd.proxy.referenced_files.references import Reference, copies_in, with_copies
 from rosterd.proxy.referenced_files.store import Record, Store, digest_of_copy
 from rosterd.proxy.referenced_files.versions import ABSENT, Readers, Version, is_same_file, read_version, state_of
@@ -338,7 +339,7 @@ class FileTracker:
                     await self._await_files(text, str(first), began_at)
                     raise first from None
                 for name in _named_in(error, suspects) or suspects:
-                    rejections[name] = Rejection(versions[name].stamp, error)
+                    rejections[name] = Rejection(versions[name].stamp, refusal_without_values(error))
             else:
                 self._set_rejections(rejections)
                 return result
@@ -347,7 +348,7 @@ class FileTracker:
         """Blame an error on the changed files that it names, or else on all of them unless `if_named`."""
         suspects = self.loadable if self.is_watching else []
         blamed = _named_in(error, suspects) or ([] if if_named else suspects)
-        found = {name: Rejection(self.versions[name].stamp, error, at_start) for name in blamed}
+        found = {name: Rejection(self.versions[name].stamp, refusal_without_values(error), at_start) for name in blamed}
         self._set_rejections(self.rejections | found)
         self.needs_check |= at_start and bool(found)
 

@@ -39,6 +39,7 @@ from rosterd.model import (
     SetWeight,
 )
 from rosterd.model.running import PROBE_PREFIX, WAIT_SERVER, probe_id
+from rosterd.proxy.config_text.without_values import without_free_text
 from rosterd_node.shared.server_keywords import is_on
 
 MAX_WORDS = 63
@@ -104,6 +105,23 @@ def lines_of(action: Action) -> tuple[str, ...]:
     if isinstance(action, HostChange | AddBackend | RemoveBackend):
         return tuple(_of_service(action))
     return _of_server(action, label)
+
+
+def shown_lines_of(action: Action) -> tuple[str, ...]:
+    """Return the commands for the log and the API, without the values that may be secrets."""
+    return tuple(" ".join(_shown(line.split(" "))) for line in lines_of(action))
+
+
+def _shown(words: Sequence[str]) -> Sequence[str]:
+    return (*words[:4], *without_free_text(words[4:])) if words[0] == "add" and words[1] == "server" else words
+
+
+def shown_refusal(action: Action, refusal: str) -> str:
+    """Return HAProxy's response to a command, without these values."""
+    options = action.options if isinstance(action, AddServer | AddProbe) else ()
+    for word, shown in zip(options, without_free_text(options), strict=True):
+        refusal = refusal.replace(word, shown)
+    return refusal
 
 
 def commands_of(actions: Sequence[Action]) -> Iterator[tuple[int, str]]:

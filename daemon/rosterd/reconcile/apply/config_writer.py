@@ -22,6 +22,7 @@ from rosterd.errors import (
 from rosterd.model import Desired
 from rosterd.model.fingerprint import Generation, of_desired
 from rosterd.proxy.config_text.diagnostics import KnownWarnings
+from rosterd.proxy.config_text.without_values import warnings_without_values
 from rosterd.proxy.installer import Installer
 from rosterd.proxy.referenced_files.tracker import FileTracker
 from rosterd.reconcile.config_on_disk import ConfigOnDisk
@@ -171,7 +172,7 @@ class ConfigWriter:
         written = await self._verdicts.attempt(self._installer.follow(outcome.text), outcome)
         if written is None:
             return False
-        warnings = list(self._warnings.of_check(written.warnings))
+        warnings = warnings_without_values(self._warnings.of_check(written.warnings))
         log.info("config_file.updated", bytes=len(outcome.text), warnings=warnings)
         self._on_file_current(outcome.desired)
         return True

@@ -13,7 +13,7 @@ from typing import NamedTuple
 import structlog
 
 from rosterd.model import Action, CutSessions, Running
-from rosterd.proxy.runtime_api.actions import Done, Rejected
+from rosterd.proxy.runtime_api.actions import Done, Rejected, shown_refusal
 from rosterd.proxy.runtime_api.worker import PartialQuery
 from rosterd.proxy.socket import HAProxySocket, carry_out
 from rosterd.telemetry.events import MAX_LISTED, split_groups
@@ -77,7 +77,11 @@ class RuntimeUpdater:
             # An action that is neither done nor refused found a busy server: the plan asks again.
             pairs = list(zip(batch, results, strict=True))
             succeeded = [action for action, result in pairs if isinstance(result, Done)]
-            refusals = [_Refusal(action, result.text) for action, result in pairs if isinstance(result, Rejected)]
+            refusals = [
+                _Refusal(action, shown_refusal(action, result.text))
+                for action, result in pairs
+                if isinstance(result, Rejected)
+            ]
             done += succeeded
             self._log_cuts([action for action in succeeded if isinstance(action, CutSessions)])
             self._record_refusals(refusals)

@@ -43,7 +43,7 @@ class Rendering:
         backends = self._pacer.paced(backends, revision.services, max_checks_per_s, revision.unpaced, before)
         last = self._failure
         if last is not None and last.is_of(revision, backends) and self._clock() < last.at + FAILS_FOR_S:
-            raise type(last.error)(str(last.error))
+            raise type(last.error)(str(last.error)).logged_as(last.error.for_log)
         try:
             desired = await self._renderer.desired(revision, backends)
         except TemplateError as error:

@@ -38,8 +38,9 @@ from rosterd.model import (
     Wait,
 )
 from rosterd.model.plan import Planned, acts
+from rosterd.proxy.config_text.without_values import line_keyword, warnings_without_values
 from rosterd.proxy.installer import Applied
-from rosterd.proxy.runtime_api.actions import lines_of
+from rosterd.proxy.runtime_api.actions import shown_lines_of
 from rosterd.reconcile.journal.decision_events import log_manual_states
 from rosterd.reconcile.state.health import Health, ServerHealthChange, ServiceHealthChange
 from rosterd.services.route_map import change_in_words
@@ -231,7 +232,7 @@ def log_drift(plan: Plan) -> None:
     reasons = plan.reasons if isinstance(plan, Reload) else ()
     log.warning(
         "proxy.drifted",
-        commands=[line for action in actions[:MAX_LISTED] for line in lines_of(action)],
+        commands=[line for action in actions[:MAX_LISTED] for line in shown_lines_of(action)],
         reasons=[reason.detail for reason in reasons[:MAX_LISTED]],
         effect="rosterd restores what is wanted",
     )
@@ -251,9 +252,9 @@ def removed_lines(lines: Sequence[LineChange]) -> list[str]:
 
 def _with_section(line: LineChange) -> str:
     if line.section == line.line:  # a heading is its own section
-        return line.line
+        return line_keyword(line.line)
     section, _, _ = line.section.partition(" from ")  # cut off the name of the `defaults` section that it uses
-    return f"{section}: {line.line}"
+    return f"{section}: {line_keyword(line.line)}"
 
 
 class Journal:
@@ -340,7 +341,7 @@ class Journal:
             members=list(self._trace.members),
             waits=[f"{wait.service}/{wait.name}: {wait.what}" for wait in waits[:MAX_LISTED]],
             pid=pid,
-            commands=[line for action in done[:MAX_LISTED] for line in lines_of(action)],
+            commands=[line for action in done[:MAX_LISTED] for line in shown_lines_of(action)],
         )
 
     def checks_switched(self, done: Sequence[Action]) -> None:
@@ -365,7 +366,7 @@ class Journal:
             lines_total=len(plan.lines),
             pid=applied.proof.worker_pid,
             old_workers=applied.proof.old_workers,
-            warnings=list(applied.warnings),
+            warnings=warnings_without_values(applied.warnings),
             kept_down=applied.kept_down,
             check_s=round(applied.check_s, 4),
             install_s=round(applied.install_s, 4),

@@ -41,6 +41,7 @@ from rosterd.model.members_only import MembersOnly
 from rosterd.model.plan import LAST_REQUESTS, Planned
 from rosterd.proxy.config_text.host_map import host_changes
 from rosterd.proxy.config_text.parser import frame_changes, section_names
+from rosterd.proxy.config_text.without_values import options_in_numbers
 from rosterd.proxy.runtime_api.actions import is_word
 from rosterd.reconcile.checks.own_checks import CheckResult, OwnChecks
 from rosterd.reconcile.plan.alpn_checks import AlpnChecks
@@ -395,8 +396,10 @@ class _OptionsChange:
 
     @property
     def reason(self) -> Reason:
-        old = "unknown ones" if self.old is None else f"'{' '.join(self.old)}'"
-        return Reason(ReasonKind.TEXT, f"{self.service}/{self._names}: options {old} to '{' '.join(self.new)}'")
+        old = "unknown ones" if self.old is None else f"'{options_in_numbers(self.old)}'"
+        return Reason(
+            ReasonKind.TEXT, f"{self.service}/{self._names}: options {old} to '{options_in_numbers(self.new)}'"
+        )
 
     @property
     def lines(self) -> Iterator[LineChange]:

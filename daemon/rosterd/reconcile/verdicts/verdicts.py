@@ -36,7 +36,7 @@ from rosterd.errors import (
     TemplateError,
 )
 from rosterd.model import Reload
-from rosterd.proxy.config_text.diagnostics import explain
+from rosterd.proxy.failure_text import failure_for_log
 from rosterd.proxy.installer import Applied
 from rosterd.reconcile.config_on_disk import ConfigOnDisk
 from rosterd.reconcile.journal.journal import added_lines, removed_lines, shown_reasons
@@ -140,11 +140,11 @@ class Verdicts:
         except ReloadPostponed:
             raise
         except ProxyError as error:
-            self.last_failure = str(error)
+            self.last_failure = message = failure_for_log(error)
             is_rejected_file = isinstance(error, ConfigRefused) and plan.is_for_files  # which has its own event
             if not is_rejected_file:
                 self._history.count_failure(plan)
-                log.error("reload.failed", kind=type(error).__name__, error=str(error), reasons=shown_reasons(plan))
+                log.error("reload.failed", kind=type(error).__name__, error=message, reasons=shown_reasons(plan))
             return None
         self.last_failure = ""
         return applied
@@ -163,7 +163,7 @@ class Verdicts:
         if isinstance(error, RenderFailed) and self._rollout.is_on_trial(revision):
             self._retry_later(revision, error, None)  # the machine may have the time or memory later
         else:
-            self._reject(revision, error, None)
+            self._reject(revision, type(error)(error.for_log or str(error)), None)
 
     # --- what else happens -----------------------------------------------------------------------------------------
 
@@ -237,8 +237,8 @@ class Verdicts:
         self._rollout.note_unfit(outcome.revision)
 
     async def _explained(self, error: ProxyError, outcome: Outcome) -> str:
-        """Return HAProxy's message with the lines that it refers to."""
-        message = explain(str(error), str(self._config_path), outcome.text, outcome.revision.template.source)
+        """Return where HAProxy has failed, and keep the text for the operator."""
+        message = failure_for_log(error, str(self._config_path), outcome.text, outcome.revision.template.source)
         return await self._with_saved_copy(message, outcome.text)
 
     async def _with_saved_copy(self, message: str, config: str) -> str:

@@ -151,7 +151,7 @@ class TestObstacles:
             ('sni "str(a b)"', "its options have quotes or escapes"),
             ("track a\\ b", "its options have quotes or escapes"),
             ("proto h2;quit", "'h2;quit' cannot be part of a command"),
-            ("agent-send <<", "'<<' cannot be part of a command"),
+            ("agent-send <<", "'…' cannot be part of a command"),
             ("check " * 52, f"its line has 56 options, and HAProxy takes {MAX_OPTIONS} at run time"),
             ("check " * 51, ""),
             ("track other/sorry", ""),

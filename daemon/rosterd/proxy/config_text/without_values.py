@@ -1,0 +1,113 @@
+"""Lines and errors as the log, the API and notifications show them: without values, which may be secrets. Pure.
+
+Only words that are known to be harmless pass, since a mistake can put a password anywhere, also at a line's start.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from rosterd.proxy.config_text.diagnostics import MAX_LINES, template_line, with_remedies
+from rosterd.proxy.config_text.lines import SECTIONS
+from rosterd_node.shared import advice
+from rosterd_node.shared.server_keywords import split_options
+
+HIDDEN: Final = "…"
+
+_STEMS: Final = SECTIONS | frozenset(
+    """
+    acl backlog balance bind ca capture chroot compression cookie cpu crt daemon declare default description disabled
+    dispatch dynamic email enabled errorfile errorfiles errorloc external filter force fullconn gid group guid h1 hard
+    hash hold http httpclient id ignore load localpeer log lua mailer master max maxconn mode monitor mworker
+    nameserver nbthread no node option parse peer persist pidfile presetenv rate redirect resolve retries retry server
+    set setenv source spread srvtcpka ssl stats stick table tcp timeout total tune uid ulimit unique use user
+    """.split()  # noqa: SIM905  a table of words
+)
+"""The keywords of HAProxy's usual lines, up to their first punctuation."""
+
+_KEYWORD: Final = re.compile(
+    r"(?:no )?(?:(?:(?:http|tcp)-(?:request|response|after-response|check)|stats|option|timeout) [a-z-]+(?=[ (]|$)"
+    r"|\.(?:if|elif|else|endif)|[a-z][a-z0-9._-]*(?= |$))"
+)
+
+_FREE_TEXT: Final = ("agent-send", "redir", "set-proxy-v2-tlv-fmt")
+"""The options of a server whose value may be a password or a token."""
+
+_NUMBER: Final = re.compile(r"\d{1,6}[a-z]{0,2}")
+
+_CAUSES: Final = (
+    *("unknown keyword", "could not resolve address", "unable to find required use_backend", "stats-file", "Lua"),
+    *("cannot bind", "Address already in use", "Cannot assign requested address", "failed to open"),
+    *("No such file or directory", "Permission denied", "Too many open files", "Cannot allocate memory"),
+)
+"""What is kept of HAProxy's messages. `rosterd check` cannot repeat a failure that only a start shows."""
+
+_PLACE: Final = re.compile(r"\[(/[^\s\]]+):(\d{1,9})\]")
+_LINE_OF_FILE: Final = re.compile(r"line \d{1,9} of file")
+
+
+def line_keyword(line: str) -> str:
+    """Return the keyword of a line, such as `stats auth`; of a section's first line, also the name."""
+    words = line.split()
+    if words and words[0] in SECTIONS:
+        return " ".join(words[:2])
+    found = _KEYWORD.match(" ".join(words))
+    is_known = found is not None and (found[0].startswith(".") or re.split(r"[ ._-]", found[0])[0] in _STEMS)
+    return found[0] if found and is_known else HIDDEN
+
+
+def options_in_numbers(options: Iterable[str]) -> str:
+    """Return a server's options, which HAProxy may not have accepted yet, with numbers as their only values."""
+    shown = []
+    for keyword, *values in split_options(options):
+        shown.append(keyword if values or _is_flag(keyword) else HIDDEN)
+        shown += (value if _NUMBER.fullmatch(value) and not _is_free_text(keyword) else HIDDEN for value in values)
+    return " ".join(shown)
+
+
+def _is_flag(word: str) -> bool:
+    return word.removeprefix("no-").partition("-")[0] in ("check", "backup", "ssl", "agent", "send", "disabled")
+
+
+def _is_free_text(keyword: str) -> bool:
+    return keyword.startswith(_FREE_TEXT)
+
+
+def without_free_text(options: Iterable[str]) -> Iterator[str]:
+    """Yield the words of a server's valid options, with a mark in place of each value that may be a secret."""
+    for keyword, *values in split_options(options):
+        yield keyword
+        yield from (HIDDEN if _is_free_text(keyword) else value for value in values)
+
+
+def refusal_without_values(message: str, path: str = "", text: str = "", template: str = "") -> str:
+    """Return where HAProxy refuses the file at `path`, which has this `text` and is made of this `template`."""
+    causes = ", ".join((*(each for each in _CAUSES if each in message), *_LINE_OF_FILE.findall(message)[:1]))
+    places = "; ".join(places_in(message, path, text, template))
+    refusal = f"HAProxy refuses {places or 'it'}{causes and f' ({causes})'}"
+    return with_remedies(f"{refusal}; {run_check()}")
+
+
+def warnings_without_values(warnings: Iterable[str]) -> list[str]:
+    """Return the place of each warning of HAProxy."""
+    found = []
+    for warning in warnings:
+        details = ", ".join((*places_in(warning), *(each for each in _CAUSES if each in warning)))
+        found.append(f"HAProxy warns{details and f' ({details})'}; {run_check()}")
+    return list(dict.fromkeys(found))
+
+
+def places_in(message: str, path: str = "", text: str = "", template: str = "") -> Iterator[str]:
+    """Yield the files and lines that a message names. Those of `path` get their keyword and their origin."""
+    lines = text.split("\n")
+    for file, number in list(dict.fromkeys(_PLACE.findall(message)))[:MAX_LINES]:
+        line = "".join(lines[int(number) - 1 : int(number)]) if file == path else ""
+        keyword = f" `{line_keyword(line)}`" if line.strip() else ""
+        origin = template_line(line, template)
+        yield f"{file}:{number}{keyword}{f', from line {origin} of the template' if origin else ''}"
+
+
+def run_check() -> str:
+    return f"run `{advice.rosterd('check')}`"
