@@ -13,6 +13,7 @@ a last resort or in a manual state. Of all other servers the rules know only the
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import chain
@@ -25,6 +26,7 @@ from rosterd.policy.decision import Decision
 from rosterd.policy.exclusions import SERVICE_FULL, Category, Exclusion
 from rosterd.policy.hold import Held, can_trust_checks, isolation, next_end
 from rosterd.policy.inputs import PolicyInput
+from rosterd.policy.maximum import may_give_way
 from rosterd.policy.rules import Rules, ServiceDecision
 from rosterd.settings import PolicySettings, ServiceSettings
 
@@ -275,31 +277,28 @@ def _decide_service(
     taken: InUse,
     full: Mapping[str, Exclusion] | None,
 ) -> ServiceDecision:
-    """Decide about `names`. In a full service that may have room now, the waiting members are added to `names`."""
+    """Decide about `names`. In a full service, those that may get or lose a place are added to `names`."""
     enough = max(1, service.min_servers)
     others = OtherServers.beside(frozenset(names), backend, taken, rules.view, enough)
     result = rules.apply(service, names, others)
-    if full is None:
+    has_surplus = any(each.kind is SERVICE_FULL for each in result.exclusions)
+    if full is None and not has_surplus:
         return result
-    if others.answering >= enough and _stays_full(full, names, backend, result, rules.view):
+    idle = [each.name for each in backend.servers if may_give_way(service.name, each, rules.view)]
+    is_settled = not (has_surplus or idle) and others.answering >= enough
+    if full is not None and is_settled and _stays_full(full, names, backend, result):
         return replace(result, exclusions=(*result.exclusions, *full.values()))
-    names.update(full)
+    names.update(full or (), idle)
     return rules.apply(service, names, OtherServers.beside(frozenset(names), backend, taken, rules.view, enough))
 
 
-def _stays_full(
-    full: Mapping[str, Exclusion], names: set[str], backend: Backend, result: ServiceDecision, view: PolicyInput
-) -> bool:
-    """Return whether a full service certainly keeps its servers and endpoints, and leaves out the same members."""
-    if any(each.kind is SERVICE_FULL for each in result.exclusions):
-        return False
+def _stays_full(full: Mapping[str, Exclusion], names: set[str], backend: Backend, result: ServiceDecision) -> bool:
+    """Return whether a full service of working servers keeps them and their endpoints, and leaves out the same."""
     served = backend.by_name
     old_endpoints = {name: served[name].endpoint for name in names if name in served}
-    new_endpoints = {server.name: server.endpoint for server in result.servers}
-    if old_endpoints != new_endpoints or not full.keys().isdisjoint(names):
-        return False
-    # A server that has never passed its check gives way to some of those that wait: see `rules.Maximum`.
-    return not any(view.has_never_passed(backend.service, name) for name in served)
+    new_endpoints = {server.name: server.endpoint for server in result.servers if server.weight}
+    is_same = old_endpoints == new_endpoints and full.keys().isdisjoint(names)
+    return is_same and all(math.isinf(each.until) for each in full.values())
 
 
 def _updated_backend(

@@ -31,6 +31,7 @@ from rosterd.policy.exclusions import (
 from rosterd.policy.hold import LEFT, OVERDUE, Held, HoldRules
 from rosterd.policy.ids import with_ids
 from rosterd.policy.inputs import EndpointUses, Own, PolicyInput
+from rosterd.policy.maximum import Maximum
 from rosterd.services.servers import static_name
 from rosterd.settings import PolicySettings, ServiceSettings
 from rosterd_node.hosts.listing import PORTS as HOST_PORTS
@@ -312,58 +313,6 @@ def _rank_in_history(service: str, server: Server, history: EndpointUses) -> int
     return names.index(server.name) if server.name in names else NEVER_SERVED
 
 
-# --- max_servers -------------------------------------------------------------------------------------------------
-
-# The limit keeps any number of members from overloading the balancer. Priority: configured servers, unless their check
-# fails and never passed; servers that return to an endpoint that was healthy before; configured servers that never
-# passed; new servers, the longest-known member first.
-
-_CONFIGURED: Final = 0
-_RETURNING: Final = 1
-_NEVER_PASSED: Final = 2
-_NEW: Final = 3
-
-
-@dataclass(frozen=True, slots=True)
-class Maximum:
-    service: str
-    max_servers: int
-    served: Mapping[str, Server]
-    entries: Mapping[str, Entry]
-    view: PolicyInput
-    others: OtherServers = NO_OTHERS
-
-    def limited(self, candidates: Sequence[Candidate]) -> tuple[Sequence[Candidate], list[Exclusion]]:
-        """Return the candidates within the maximum, in their order, and those that are left out.
-
-        Raises `NeedsFullDecision` if one of the others may have to go instead.
-        """
-        free = self.max_servers - self.others.number
-        if len(candidates) <= free:
-            return candidates, []
-        ranked = sorted(candidates, key=self._rank)
-        inside = {each.server.name for each in ranked[:free]}
-        surplus = ranked[free:]
-        if self.others.number and any(self._rank_of_server(each.server) < _NEW for each in surplus):
-            raise NeedsFullDecision  # one of these may precede one of the others
-        left_out = sorted(each.server.name for each in surplus)
-        kept = [each for each in candidates if each.server.name in inside]
-        return kept, [Exclusion.service_full(self.service, name, self.max_servers) for name in left_out]
-
-    def _rank(self, candidate: Candidate) -> tuple[int, float, str]:
-        name = candidate.server.name
-        return self._rank_of_server(candidate.server), self.entries[member_of(name)].since, name
-
-    def _rank_of_server(self, server: Server) -> int:
-        if server.name in self.served:
-            return _NEVER_PASSED if self.view.has_never_passed(self.service, server.name) else _CONFIGURED
-        return _RETURNING if self._was_endpoint_healthy(server) else _NEW
-
-    def _was_endpoint_healthy(self, server: Server) -> bool:
-        history = self.view.history.get((self.service, server.address, server.port), ())
-        return any(self.view.has_answered(self.service, each.name) for each in history)
-
-
 # --- min_servers -------------------------------------------------------------------------------------------------
 
 # A last resort is a server that the other rules would remove: its hold has expired, or its member has left.
@@ -513,7 +462,7 @@ class Rules:
         unique, displaced = one_per_endpoint(name, [*undamped, *last_resorts], served, view.history, others)
 
         needed = self._minimum(service, others).without_unneeded_last_resorts(unique)
-        maximum = Maximum(name, service.max_servers, served, self.table.entries, view, others)
+        maximum = Maximum(name, service.max_servers, self.table.entries, view, self.limits, self.now, others)
         winners, full = maximum.limited(needed)
 
         servers = (winner.server for winner in winners)

@@ -7,9 +7,11 @@ from ipaddress import IPv4Address
 
 import pytest
 
+from rosterd.model import AdminState
 from rosterd.policy import Decision, PolicyInput, decide
 from rosterd.policy.inputs import EndpointUse
-from rosterd.settings import ServiceSettings
+from rosterd.policy.maximum import PAUSE_S
+from rosterd.settings import PolicySettings, ServiceSettings
 from testbed.members import record, table_of
 from tests.support.deciding import HOLD, LIMITS, NODES, VIEW, Balancer, names, web
 
@@ -24,7 +26,7 @@ def answering(*passing: str, failing: tuple[str, ...] = ()) -> dict[tuple[str, s
 
 
 class TestMaxServers:
-    """`max_servers`: the servers that served first stay."""
+    """`max_servers`: the servers that work stay."""
 
     def test_many_new_members_displace_no_server(self) -> None:
         """The members without room are reported."""
@@ -70,21 +72,21 @@ class TestMaxServers:
         )
         table = table_of(web(2, "left"), record("web-2b", "10.0.0.2"), *INTRUDERS)
         decision = decide(table, (THREE,), view, LIMITS, 1)
-        assert names(decision) == ["evil-0", "evil-1", "web-2b"]
+        assert names(decision) == ["evil-10", "evil-100", "web-2b"]
         full = decide(table_of(record("web-2b", "10.0.0.2"), *INTRUDERS), (ONE,), view, LIMITS, 1)
         assert names(full) == ["web-2b"]
         never = replace(view, answered=set())
-        assert names(decide(table_of(record("web-2b", "10.0.0.2"), *INTRUDERS), (ONE,), never, LIMITS, 1)) == ["evil-0"]
+        assert names(decide(table_of(record("web-2b", "10.0.0.2"), *INTRUDERS), (ONE,), never, LIMITS, 1)) == [
+            "evil-10"
+        ]
 
 
 @pytest.mark.parametrize(
     ("present", "answered", "newcomer", "stays"),
     [
-        pytest.param(
-            "web-9", ("web-2", "web-9"), "10.0.0.2", "web-9", id="a server that has answered before a returning one"
-        ),
+        pytest.param("web-9", ("web-2", "web-9"), "10.0.0.2", "a", id="a returning server before a dead one"),
         pytest.param("web-9", ("web-2",), "10.0.0.2", "a", id="a returning server before one that never answered"),
-        pytest.param("web-9", ("web-2",), "10.0.0.3", "web-9", id="a server that never answered before a new one"),
+        pytest.param("web-9", ("web-2",), "10.0.0.3", "a", id="a new server before one that never answered"),
     ],
 )
 def test_last_place_is_given_by_earlier_answers(
@@ -101,7 +103,51 @@ def test_last_place_is_given_by_earlier_answers(
     )
     table = table_of(record(present, "10.0.0.9"), record("a", newcomer))
     assert names(decide(table, (ONE,), view, LIMITS, 1)) == [stays]
-    assert names(decide(table, (ONE,), replace(view, answered=None), LIMITS, 1)) == [present], "nothing is known"
+    assert names(decide(table, (ONE,), replace(view, answering={}), LIMITS, 1)) == [present], "nothing is known"
+
+
+class TestGivingWay:
+    def full(self) -> Balancer:
+        balancer = Balancer(THREE)
+        balancer.receives(0, web(1), web(2), web(3))
+        assert names(balancer.receives(1, *map(web, range(1, 6)))) == ["web-1", "web-2", "web-3"]
+        return balancer
+
+    def test_default_has_room_for_more_than_a_thousand(self) -> None:
+        members = [record(f"web-{number}", f"10.1.{number >> 8}.{number & 255}") for number in range(1_100)]
+        assert len(names(Balancer(NODES).receives(0, *members))) == len(members)
+
+    @pytest.mark.parametrize("tags", [{"state": "drain"}, {"state": "maint"}, {"weight": "0"}])
+    def test_drained_server_gives_way_to_a_ready_member_only(self, tags: dict[str, str]) -> None:
+        balancer = self.full()
+        members = [web(1), web(2, **tags), web(3), web(4, **tags)]
+        assert names(balancer.receives(2, *members)) == ["web-1", "web-2", "web-3"]
+        assert names(balancer.receives(3, *members, web(5))) == ["web-1", "web-3", "web-5"]
+        assert names(balancer.receives(100, *map(web, range(1, 6)))) == ["web-1", "web-3", "web-5"]
+
+    def test_dead_members_take_turns_after_a_pause_until_one_works(self) -> None:
+        balancer = self.full()
+        for name in ("web-2", "web-4", "web-5"):
+            balancer.check_of(name, passes=False)
+        assert names(balancer.decides(2)) == ["web-1", "web-3", "web-4"]
+        assert names(balancer.decides(3)) == ["web-1", "web-3", "web-5"]
+        paused = balancer.decides(4)
+        assert (names(paused), paused.review_at) == (["web-1", "web-3", "web-5"], 3 + PAUSE_S)
+        balancer.check_of("web-2", passes=True)
+        assert names(balancer.decides(3 + PAUSE_S)) == ["web-1", "web-2", "web-3"]
+        settled = balancer.decides(4 + PAUSE_S)
+        assert (names(settled), settled.review_at) == (["web-1", "web-2", "web-3"], None)
+
+    def test_server_of_a_failed_member_stays_while_it_works(self) -> None:
+        decision = self.full().receives(2, web(1), web(2, "failed"), web(3), web(4))
+        assert names(decision) == ["web-1", "web-2", "web-3"]
+
+    @pytest.mark.parametrize(("is_stable", "served"), [(True, "web-2"), (False, "web-1")])
+    def test_manual_state_gives_way_only_if_it_outlasts_its_server(self, *, is_stable: bool, served: str) -> None:
+        lines = decide(table_of(web(1)), (ONE,), VIEW, LIMITS, 0).lines
+        view = replace(VIEW, served=lines, manual_states={("nodes", "web-1"): AdminState.MAINT})
+        limits = PolicySettings(stable_addresses=is_stable)
+        assert names(decide(table_of(web(1), web(2)), (ONE,), view, limits, 1)) == [served]
 
 
 class TestNeverAnswered:

@@ -1,0 +1,116 @@
+"""The rule of `max_servers`, which keeps any number of members from overloading the balancer.
+
+A server that works keeps its place. A drained or dead one gives way to a ready member. Only a server has a health
+check, so a member that has given way is tried again after a pause, in the place of another one that does not work.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import IntEnum, auto
+from typing import Final
+
+from rosterd.model import Entry, Server, member_of
+from rosterd.policy.candidates import NO_OTHERS, Candidate, NeedsFullDecision, OtherServers
+from rosterd.policy.exclusions import Exclusion
+from rosterd.policy.inputs import EndpointUse, PolicyInput
+from rosterd.settings import PolicySettings
+
+PAUSE_S: Final = 10.0
+"""Dead members must not take turns at every check, and one that has recovered must not wait long."""
+
+
+class _Rank(IntEnum):
+    """Who gets a place first."""
+
+    WORKING = auto()
+    RETURNING = auto()
+    """A ready member at an endpoint that was healthy before."""
+    NEW = auto()
+    DRAINED = auto()
+    DEAD = auto()
+    NEVER_PASSED = auto()
+    PAUSING = auto()
+    NOT_READY = auto()
+
+
+def may_give_way(service: str, server: Server, view: PolicyInput) -> bool:
+    """Return whether a server is drained or dead."""
+    key = service, server.name
+    return not server.weight or key in view.manual_states or _is_dead(service, server, view)
+
+
+def _is_dead(service: str, server: Server, view: PolicyInput) -> bool:
+    key = service, server.name
+    return view.answering.get(key) is False or key in view.unreachable
+
+
+@dataclass(frozen=True, slots=True)
+class Maximum:
+    service: str
+    max_servers: int
+    entries: Mapping[str, Entry]
+    view: PolicyInput
+    limits: PolicySettings
+    now: float
+    others: OtherServers = NO_OTHERS
+    """They count as working: the caller names each server that may give way."""
+
+    def limited(self, candidates: Sequence[Candidate]) -> tuple[Sequence[Candidate], list[Exclusion]]:
+        """Return the candidates within the maximum, in their order, and those that are left out.
+
+        Raises `NeedsFullDecision` if one of the others may have to go instead.
+        """
+        free = self.max_servers - self.others.number
+        if len(candidates) <= free:
+            return candidates, []
+        ranks = {each.server.name: self._rank(each.server) for each in candidates}
+        ranked = sorted((each.server for each in candidates), key=lambda each: (ranks[each.name], *self._turn(each)))
+        inside = {each.name for each in ranked[:free]}
+        surplus = sorted(ranked[free:], key=lambda each: each.name)
+        if self.others.number and any(ranks[each.name] is _Rank.WORKING for each in surplus):
+            raise NeedsFullDecision  # one of these may precede one of the others
+        has_place_to_give = any(_Rank.DRAINED <= ranks[name] <= _Rank.NEVER_PASSED for name in inside)
+        left_out = [
+            self._exclusion(each, waits=has_place_to_give and ranks[each.name] is _Rank.PAUSING) for each in surplus
+        ]
+        return [each for each in candidates if each.server.name in inside], left_out
+
+    def _exclusion(self, server: Server, *, waits: bool) -> Exclusion:
+        full = Exclusion.service_full(self.service, server.name, self.max_servers)
+        return replace(full, until=self._gave_way_at(server) + PAUSE_S) if waits else full
+
+    def _rank(self, server: Server) -> _Rank:
+        if server.name in self.view.served.get(self.service, ()):
+            return self._rank_of_served(server)
+        if not server.weight or (self.service, server.name) in self.view.manual_states:
+            return _Rank.NOT_READY
+        if self.now < self._gave_way_at(server) + PAUSE_S:
+            return _Rank.PAUSING
+        was_healthy = any(self.view.has_answered(self.service, each.name) for each in self._history(server))
+        return _Rank.RETURNING if was_healthy else _Rank.NEW
+
+    def _rank_of_served(self, server: Server) -> _Rank:
+        has_manual_state = (self.service, server.name) in self.view.manual_states
+        if has_manual_state and not self.limits.stable_addresses:
+            return _Rank.WORKING  # the state would end with the server, and the member would come back as ready
+        if has_manual_state or not server.weight:
+            return _Rank.DRAINED
+        if self.view.has_never_passed(self.service, server.name):
+            return _Rank.NEVER_PASSED
+        return _Rank.DEAD if _is_dead(self.service, server, self.view) else _Rank.WORKING
+
+    def _turn(self, server: Server) -> tuple[float, float, str]:
+        """Return a sort key within a rank: who has waited longest for a place, or else has been known longest."""
+        return self._gave_way_at(server), self.entries[member_of(server.name)].since, server.name
+
+    def _gave_way_at(self, server: Server) -> float:
+        """Return when the member lost its server although it stayed; minus infinity if it has not."""
+        since = self.entries[member_of(server.name)].since
+        ends = (each.until - self.limits.max_hold_s for each in self._history(server) if each.name == server.name)
+        return next((end for end in ends if since < end < math.inf), -math.inf)
+
+    def _history(self, server: Server) -> Sequence[EndpointUse]:
+        return self.view.history.get((self.service, server.address, server.port), ())
