@@ -132,8 +132,8 @@ def agent_command_in(file: str, address: str, directory: Path) -> list[str]:
     else:
         parser = RawConfigParser(delimiters=("=",), comment_prefixes=(";",))
         parser.read(HOME / file, encoding="utf-8")
-        command = parser["program:serf"]["command"]
-    words = [word for word in shlex.split(command) if not word.startswith(("-config-dir=", "-retry-"))]
+        command = parser["program:serf"]["command"].splitlines()[-1]  # without the test for a key
+    words = [word for word in shlex.split(command) if not word.startswith(("-config-", "-retry-"))]
     installed = {
         "/usr/local/bin/rosterd-log-relay": [sys.executable, log_relay.__file__],
         "/usr/bin/serf": [find_program("serf")],

@@ -191,12 +191,14 @@ def configured(folder: Path, run: Path) -> Path:
     relay.chmod(0o755)
     address = free_address(GOSSIP_PORT, RPC_PORT)
     group = grp.getgrgid(pwd.getpwnam("haproxy").pw_gid).gr_name
+    (folder / "serf.json").write_text('{"encrypt_key": "AAAAAAAAAAAAAAAAAAAAAA=="}', encoding="utf-8")
     text = (UNITS / "supervisord.conf").read_text(encoding="utf-8")
     for shipped, here in {
         "/run/rosterd-supervisord": f"{folder}/own",
         "/run/rosterd/": f"{run}/",
         "/var/lib/rosterd/": f"{run}/",
         "/var/log/rosterd": f"{folder}/log",
+        "/etc/serf/serf.json": f"{folder}/serf.json",
         "/usr/sbin/haproxy": BINARY,
         "--regid=rosterd": f"--regid={group}",
         "group,rosterd": f"group,{group}",
@@ -239,6 +241,17 @@ def supervised(configuration: Path) -> Iterator[Mapping[str, int]]:
         finally:
             process.kill()
             process.wait(WITHIN_S)
+
+
+@pytest.mark.parametrize("content", [None, "{}", '{"encrypt_key": ""}'])
+def test_agent_under_supervisord_does_not_start_without_a_key(tmp_path: Path, content: str | None) -> None:
+    file = tmp_path / "serf.json"
+    if content is not None:
+        file.write_text(content, encoding="utf-8")
+    words = shlex.split(supervisord()["program:serf"]["command"].replace("/etc/serf/serf.json", str(file)))
+    guard = words[: words.index("/usr/local/bin/rosterd-log-relay")]
+    done = subprocess.run((*guard, "echo", "started"), capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout, f"{file} has no gossip key" in done.stderr) == (1, "", True)
 
 
 @needs_root
