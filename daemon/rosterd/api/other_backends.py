@@ -1,4 +1,4 @@
-"""The backends of HAProxy that are no service, for `proxy.watch_all`."""
+"""The backends of HAProxy that are no service, for `proxy.watch_all`. Witnesses are down by design."""
 
 from __future__ import annotations
 
@@ -15,10 +15,11 @@ def other_backends_answer(report: Report) -> list[schema.OtherBackend]:
     if not report.watches_all or report.running is None:
         return []
     services = {each.name for each in report.services}
+    witnesses = {name for name, facts in report.facts.items() if facts.is_witness}
     return [
         _row(name, servers.values())
         for name, servers in report.running.backends.items()
-        if name not in services and not is_internal_backend(name)
+        if name not in services and name not in witnesses and not is_internal_backend(name)
     ]
 
 

@@ -32,6 +32,7 @@ from rosterd.policy import Own, TemplateServers
 from rosterd.policy.candidates import Ports
 from rosterd.policy.check_interval import paced
 from rosterd.proxy.config_text.hard_stop import follows_hard_stop
+from rosterd.proxy.config_text.health_rules import witness_backends
 from rosterd.proxy.config_text.host_map import with_hosts
 from rosterd.proxy.config_text.lines import section_texts
 from rosterd.proxy.config_text.node_comments import node_comments
@@ -165,7 +166,7 @@ class ConfigRevision:
             findings=_Findings(
                 _template_servers(services, (*empty, *sampled)),
                 _tracked_services(services, sampled),
-                facts_in(template, trial, effective),
+                _with_witnesses(facts_in(template, trial, effective), trial.sampled),
                 {each.name: assumed_facts(each) for each in effective},
                 settings.samples,
                 follows_hard_stop(trial.empty, max_hard_stop_s(settings.proxy, services)),
@@ -327,6 +328,10 @@ def template_servers_in(*revisions: ConfigRevision) -> dict[str, dict[str, int |
         for service, servers in revision.template_servers.items():
             found.setdefault(service, {}).update(servers)
     return found
+
+
+def _with_witnesses(facts: Mapping[str, BackendFacts], text: str) -> Mapping[str, BackendFacts]:
+    return {**facts, **{name: replace(facts[name], is_witness=True) for name in witness_backends(text) & facts.keys()}}
 
 
 def _check_is_configuration(template: Template, text: str) -> None:

@@ -64,6 +64,8 @@ class BackendFacts:
     """True if only maintenance keeps new requests from a leaving server, and it certainly harms no running one."""
     is_read_by_rule: bool = False
     """True if a rule of the file reads the health of its servers, with `nbsrv` or `srv_is_up`."""
+    is_witness: bool = False
+    """True if it gets no traffic, and is only there for such a rule. It may then be down by design."""
     slowstart_s: float = 0.0
     maxconn: int | None = None
     check: CheckFacts = CheckFacts()
