@@ -24,6 +24,9 @@ SETTINGS_FILE = ETC / "rosterd.toml"
 ENV_PREFIX = "ROSTERD_"
 """Precedes the names of the variables that are settings."""
 
+DEFAULT_PREFIX = "DEFAULT_"
+"""Before such a name, it gives a value that the files override. An image sets its values in this way."""
+
 SETTINGS_VARIABLE = f"{ENV_PREFIX}SETTINGS"
 """Names the settings file, for commands."""
 

@@ -36,6 +36,7 @@ import shlex
 import shutil
 import signal
 import socket
+import subprocess
 import sys
 import tempfile
 import time
@@ -86,7 +87,7 @@ def prepare(environ: Mapping[str, str]) -> dict[str, str]:
     forget_gone(spool)
     (Path(environ["NODE_RUN"]) / "collector-found").unlink(missing_ok=True)  # by rsyslog.sh, in an earlier start
     (Path(environ["NODE_RUN"]) / "supervisor.sock").unlink(missing_ok=True)  # supervisord would say so, and not in JSON
-    if environ.get(STABLE_ADDRESSES, "true").lower() in FALSE:
+    if not has_stable_addresses(environ):
         disable_stored_servers(Path(environ["NODE_STATE"]))
     for variable in (*SHARED_KEYS, *OWN_KEYS):
         if environ.get(variable):
@@ -102,6 +103,29 @@ def prepare(environ: Mapping[str, str]) -> dict[str, str]:
     elif not environ.get("SERF_ADVERTISE"):
         own["SERF_ADVERTISE"] = address_towards(re.findall(r"[^\s,;]+", environ.get("SERF_JOIN", "")))
     return {**environ, **own}
+
+
+def has_stable_addresses(environ: Mapping[str, str]) -> bool:
+    """Return the daemon's `policy.stable_addresses`. Asking its code delays HAProxy, so that is done only if needed."""
+    value = environ.get(STABLE_ADDRESSES)
+    if value is None and ("ROSTERD_POLICY" in environ or any(map(_names_stable_addresses, _settings_files(environ)))):
+        without_key = {name: each for name, each in environ.items() if name != "ROSTERD_SERF__AUTH_KEY_FILE"}
+        command = sys.executable, "-m", "rosterd.cli.stable_addresses"  # that file may not exist yet
+        value = subprocess.run(command, env=without_key, capture_output=True, text=True, check=False).stdout  # noqa: S603
+    return (value or environ.get(f"DEFAULT_{STABLE_ADDRESSES}", "true")).lower() not in FALSE
+
+
+def _settings_files(environ: Mapping[str, str]) -> Iterator[Path]:
+    yield Path(environ.get("ROSTERD_SETTINGS") or "/etc/rosterd/rosterd.toml")
+    yield from (Path(name.strip()) for name in environ.get("ROSTERD_OVERRIDES", "").split(":"))
+    yield Path(environ.get("NODE_STATE", ""), "last-good.overrides.json")
+
+
+def _names_stable_addresses(file: Path) -> bool:
+    try:
+        return file.is_file() and b"stable_addresses" in file.read_bytes()
+    except OSError:
+        return False
 
 
 def _prepare_gossip(environ: Mapping[str, str]) -> dict[str, str]:

@@ -14,7 +14,7 @@ ENV PATH=/opt/venv/bin:$PATH \
     SERF_ROLE=balancer \
     SERF_ENCRYPT_KEY_FILE=/var/lib/rosterd/encrypt_key \
     SERF_SNAPSHOT_FILE=/var/lib/rosterd/serf.snapshot \
-    ROSTERD_POLICY__STABLE_ADDRESSES=false \
+    DEFAULT_ROSTERD_POLICY__STABLE_ADDRESSES=false \
     ROSTERD_PROXY__SYSLOG_SOCKET="" \
     ROSTERD_PROXY__STDERR_FILE=/var/log/rosterd/haproxy.log
 USER rosterd

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import re
-import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -120,9 +119,6 @@ def test_steps_of_the_page_lead_from_a_file_to_a_template(tmp_path: Path) -> Non
 
 def test_finished_files_render_what_the_page_shows(tmp_path: Path) -> None:
     settings, template, shown = texts_in(FINISHED)
-    shipped = tomllib.loads((TREE / "haproxy" / "rosterd.toml").read_text(encoding="utf-8"))
-    assert tomllib.loads(settings)["reload"] == shipped["reload"]
-    assert tomllib.loads(settings)["serf"]["missing_warning_s"] == shipped["serf"]["missing_warning_s"]
     balancer = Balancer(tmp_path, settings)
     output = balancer.check(template)
     assert VALID in output

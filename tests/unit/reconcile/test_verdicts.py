@@ -24,6 +24,7 @@ from rosterd.errors import (
 from rosterd.model import Reason, ReasonKind, Reload
 from rosterd.policy import PolicyInput
 from rosterd.proxy.config_file import ConfigFile
+from rosterd.proxy.failure_text import failure_for_log
 from rosterd.reconcile.apply.debounced_reload import POSTPONE_S
 from rosterd.reconcile.journal.reload_history import LastReload
 from rosterd.reconcile.state.outcome import Outcome
@@ -125,7 +126,7 @@ async def test_failed_reload_is_retried_with_back_off_and_does_not_delay_the_fil
         await rig.fail_reload(GOOD, error)
         delays.append(rig.reload_delay_s())
     assert delays[1:] == [2.0, 4.0, 5.0]
-    assert str(error) in rig.parts.retries.error
+    assert failure_for_log(error) in rig.parts.retries.error
     assert rig.parts.reloads.last == LastReload(rig.now, ("template or settings",), rig.parts.retries.error)
     assert rig.rollout.error == ""
     assert await rig.writes(GOOD_WITH_TWO)
@@ -161,7 +162,7 @@ async def test_candidate_that_haproxy_refuses_is_rejected(on_trial: Rig, error: 
         ("config.candidate_rejected", ["template or settings"])
     ]
     assert on_trial.rollout.in_force(on_trial.now) == GOOD.revision
-    assert str(error) in on_trial.rollout.error
+    assert failure_for_log(error) in on_trial.rollout.error
     assert (on_trial.parts.retries.error, on_trial.due_at, on_trial.reload_delay_s()) == ("", None, 0.0)
 
 
@@ -191,7 +192,7 @@ async def test_each_candidate_has_a_back_off_of_its_own(on_trial: Rig) -> None:
 
 async def test_refusal_names_the_line_and_names_a_copy(rig: Rig) -> None:
     await rig.fail_reload(GOOD, ConfigRefused(f"[ALERT] (1) : config : parsing [{rig.file.path}:2] : unknown keyword"))
-    assert f"{rig.file.path}:2 `{GOOD.text.splitlines()[1].split()[0]}`" in rig.parts.retries.error
+    assert f"{rig.file.path}:2 `…` (unknown keyword)" in rig.parts.retries.error
     assert ConfigFile(Path(rig.parts.retries.error.rpartition(" ")[2]), rig.file.path.parent).read() == GOOD.text
 
 
