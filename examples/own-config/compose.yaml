@@ -8,7 +8,7 @@ services:
       SERF_ENCRYPT_KEY_FILE: /run/secrets/gossip_key  # "" in a cluster that has no key
       SERF_STORED_KEYRING_FILE: /var/lib/rosterd/keyring  # keeps a rotated key
       SERF_JOIN: ${SEEDS:-}  # members of a cluster that exists, with commas
-      ROSTERD_SERF__SEEDS: ${SEEDS:-[]}
+      DEFAULT_ROSTERD_SERF__SEEDS: ${SEEDS:-[]}
       LOGS_FORMAT: json
       HAPROXY_CLOSE_IDLE: "true"
     volumes: ["./rosterd:/etc/rosterd/local:ro", "state:/var/lib/rosterd"]

@@ -53,7 +53,8 @@ from rosterd.model.member import MissingNode
 from rosterd.model.plan import Planned
 from rosterd.model.running import WAIT_SERVER
 from rosterd.policy import Held, end_of
-from rosterd.proxy.runtime_api.actions import lines_of
+from rosterd.proxy.config_text.without_values import line_keyword
+from rosterd.proxy.runtime_api.actions import shown_lines_of
 from rosterd.proxy.runtime_api.master import RANDOM_BY_DEFAULT_SINCE, OldWorker, version_of
 from rosterd.proxy.runtime_api.stats import NOT_ASKED, Figures, Reading
 from rosterd.reconcile.state.health import Health
@@ -474,7 +475,7 @@ def plan_answer(planned: Planned) -> schema.Plan:
         "reasons": [_reason(each) for each in plan.reasons] if isinstance(plan, Reload) else [],
         "commands": _commands(actions),
         "waits": _waits(waits),
-        "lines": [_line(line) for line in planned.lines[:MAX_LINES]],
+        "lines": [_line(line, line_keyword(line.line)) for line in planned.lines[:MAX_LINES]],
         "lines_total": len(planned.lines),
         "left": [_reason(reason) for reason in planned.left],
         "survived": [_reason(reason) for reason in planned.left if reason.has_survived],
@@ -486,6 +487,7 @@ def dry_run_answer(
 ) -> schema.DryRun:
     """Return the plan of a dry run as JSON; `refused` is the error with which `haproxy -c` rejects the new text."""
     answer = plan_answer(planned)
+    answer["lines"] = [_line(line, line.line) for line in planned.lines[:MAX_LINES]]  # only for who can read the files
     if certificates and answer["action"] == "nothing":
         answer["action"] = "runtime"
     changes = [f"{change.value} {file}" for file, change in certificates.items()]
@@ -493,19 +495,19 @@ def dry_run_answer(
 
 
 def refused_answer(refused: Mapping[Action, str]) -> list[schema.Refused]:
-    return [{"commands": list(lines_of(action)), "error": error} for action, error in refused.items()]
+    return [{"commands": list(shown_lines_of(action)), "error": error} for action, error in refused.items()]
 
 
 def _reason(reason: Reason) -> schema.Reason:
     return {"kind": reason.kind.value, "detail": reason.detail}
 
 
-def _line(line: LineChange) -> schema.Line:
-    return {"change": "added" if line.is_added else "removed", "section": line.section, "line": line.line}
+def _line(line: LineChange, text: str) -> schema.Line:
+    return {"change": "added" if line.is_added else "removed", "section": line.section, "line": text}
 
 
 def _commands(actions: Iterable[Action]) -> list[str]:
-    return [line for action in actions for line in lines_of(action)]
+    return [line for action in actions for line in shown_lines_of(action)]
 
 
 def _waits(waits: Iterable[Wait]) -> list[schema.Wait]:

@@ -36,7 +36,8 @@ from rosterd.config.template_analysis import Tree, Trees
 from rosterd.config.template_types import NAMES_IN_TEMPLATE, CheckView, ProxyView, Route, ServiceView, Variables
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Balancer, Server
-from rosterd.proxy.config_text.without_values import HIDDEN, line_keyword, run_check
+from rosterd.proxy.config_text.without_values import line_keyword, run_check
+from rosterd.proxy.runtime_api.free_text import HIDDEN
 
 _OBJECT = re.compile(r"'(?:\w+\.)*(\w+) object'")
 _MISSING_KEY = re.compile(r"'dict object' has no attribute '(.+)'")

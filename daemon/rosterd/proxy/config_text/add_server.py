@@ -16,8 +16,8 @@ from functools import lru_cache
 from rosterd.model import Options, ParsedConfig, ProxyOptions
 from rosterd.proxy.config_text.backend_facts import is_dynamic
 from rosterd.proxy.config_text.lines import unquoted
-from rosterd.proxy.config_text.without_values import without_free_text
 from rosterd.proxy.runtime_api.actions import MAX_OPTIONS, is_word
+from rosterd.proxy.runtime_api.free_text import without_free_text
 from rosterd.proxy.runtime_api.master import (
     DEFAULTS_SINCE,
     DYNAMIC_COOKIE_SINCE,

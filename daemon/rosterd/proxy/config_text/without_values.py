@@ -11,10 +11,9 @@ from typing import Final
 
 from rosterd.proxy.config_text.diagnostics import MAX_LINES, template_line, with_remedies
 from rosterd.proxy.config_text.lines import SECTIONS
+from rosterd.proxy.runtime_api.free_text import HIDDEN, is_free_text
 from rosterd_node.shared import advice
 from rosterd_node.shared.server_keywords import split_options
-
-HIDDEN: Final = "…"
 
 _STEMS: Final = SECTIONS | frozenset(
     """
@@ -31,9 +30,6 @@ _KEYWORD: Final = re.compile(
     r"(?:no )?(?:(?:(?:http|tcp)-(?:request|response|after-response|check)|stats|option|timeout) [a-z-]+(?=[ (]|$)"
     r"|\.(?:if|elif|else|endif)|[a-z][a-z0-9._-]*(?= |$))"
 )
-
-_FREE_TEXT: Final = ("agent-send", "redir", "set-proxy-v2-tlv-fmt")
-"""The options of a server whose value may be a password or a token."""
 
 _NUMBER: Final = re.compile(r"\d{1,6}[a-z]{0,2}")
 
@@ -63,23 +59,12 @@ def options_in_numbers(options: Iterable[str]) -> str:
     shown = []
     for keyword, *values in split_options(options):
         shown.append(keyword if values or _is_flag(keyword) else HIDDEN)
-        shown += (value if _NUMBER.fullmatch(value) and not _is_free_text(keyword) else HIDDEN for value in values)
+        shown += (value if _NUMBER.fullmatch(value) and not is_free_text(keyword) else HIDDEN for value in values)
     return " ".join(shown)
 
 
 def _is_flag(word: str) -> bool:
     return word.removeprefix("no-").partition("-")[0] in ("check", "backup", "ssl", "agent", "send", "disabled")
-
-
-def _is_free_text(keyword: str) -> bool:
-    return keyword.startswith(_FREE_TEXT)
-
-
-def without_free_text(options: Iterable[str]) -> Iterator[str]:
-    """Yield the words of a server's valid options, with a mark in place of each value that may be a secret."""
-    for keyword, *values in split_options(options):
-        yield keyword
-        yield from (HIDDEN if _is_free_text(keyword) else value for value in values)
 
 
 def refusal_without_values(message: str, path: str = "", text: str = "", template: str = "") -> str:

@@ -39,7 +39,7 @@ from rosterd.model import (
     SetWeight,
 )
 from rosterd.model.running import PROBE_PREFIX, WAIT_SERVER, probe_id
-from rosterd.proxy.config_text.without_values import without_free_text
+from rosterd.proxy.runtime_api.free_text import without_free_text
 from rosterd_node.shared.server_keywords import is_on
 
 MAX_WORDS = 63
