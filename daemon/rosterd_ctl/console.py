@@ -6,7 +6,6 @@ import contextlib
 import fcntl
 import os
 import signal
-import stat
 import sys
 import threading
 import time
@@ -59,11 +58,6 @@ def printable(text: str) -> str:
 
 def has_terminal() -> bool:
     return sys.stdin is not None and sys.stdin.isatty()
-
-
-def are_messages_in_file() -> bool:
-    """Return whether the messages go where nobody reads along. A pipe may lead to the screen, as through `tee`."""
-    return not sys.stderr.isatty() and not stat.S_ISFIFO(os.fstat(sys.stderr.fileno()).st_mode)
 
 
 @contextlib.contextmanager

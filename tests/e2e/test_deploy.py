@@ -37,6 +37,14 @@ ENTRYPOINT ["python", "/app/sqlite_app.py"]
 """
 
 
+STORE = """import os, pathlib, time
+file, version = pathlib.Path('/data/rows'), os.environ['VERSION']
+written_by, rows = file.read_text().split() if file.exists() else (version, '200')
+file.write_text(f'{version} {rows if written_by <= version else 0}')
+time.sleep(600)"""
+"""It converts its file at its start, and begins empty on a later format, as Redis does."""
+
+
 def step(code: str, **rest: object) -> dict[str, object]:
     return {"image": IMAGE, "command": [*PYTHON, code], "volumes": ["./data:/data"], **rest}
 
@@ -150,6 +158,30 @@ def test_snapshot_takes_data_back_after_a_failed_release_and_on_request(lab: Lab
     assert lab.stranger.get(web.address, "journal/").status == 503
     rosterctl("ready --service app")
     assert read_journal(lab, web) == ["1", *first]
+
+
+@pytest.mark.stored_data
+def test_no_earlier_version_of_a_store_or_a_migrating_job_runs_on_later_data(web: Host) -> None:
+    def rosterctl(arguments: str, code: int = 0, image: str = "other-app", **keys: object) -> str:
+        store = step(STORE, stop_signal="SIGKILL", **{"x-rosterd": {"kind": "data"}}, **keys)
+        job = step("import os; open('/data/schema', 'w').write(os.environ['VERSION'])")
+        write_project(web, "keys", {"store": store, "flyway": job}, **{"x-rosterd": {"data": []}})
+        done = web.attempt(f"cd keys; rosterctl {arguments}", {"IMAGE": image})
+        assert done.returncode == code, done.stderr
+        return done.stderr
+
+    def stored(name: str) -> str:
+        return web.run(f"cat /var/lib/rosterctl/projects/keys/data/data/{name}")
+
+    rosterctl("deploy", image="my-app")
+    rosterctl("deploy flyway")
+    assert "`rosterctl run flyway`" in rosterctl("rollback")
+    assert stored("schema") == "2"
+
+    failing = {"test": ["CMD", *PYTHON, "import time; time.sleep(1); exit(1)"], "interval": "1s", "retries": 1}
+    assert "`rosterctl deploy store`" in rosterctl("deploy store", 1, healthcheck=failing)
+    assert stored("rows") == "2 200"
+    assert web.docker("ps", "--all", "--filter=name=keys-store", "--format={{.Names}}") == "keys-store-2\n"
 
 
 @pytest.mark.release
@@ -304,7 +336,7 @@ def test_stored_files_are_named_and_carried_into_their_new_volume(web: Host) -> 
     site.make_folder()
     site.store("a", "1")
     site.define(user="1234", image="other-app")
-    assert ": /uploads [lost-files]" in site.run("rosterctl deploy --accept variables", exit_code=2)
+    assert ": /uploads [lost-files]" in site.run("rosterctl deploy", exit_code=2)
     (question,) = site.answer("rosterctl down >log 2>&1", lambda: "n", exit_code=2)
     assert ": /uploads [lost-files]" in question
 
@@ -352,6 +384,8 @@ def test_recipe_gives_a_database_with_an_open_wal_a_folder_of_its_own(lab: Lab, 
     site.deploy()
     write = "curl -fsS -m 40 --noproxy '*' -d '' -H 'Host: wal' 'http://127.0.0.1/[1-3]'"
     site.run(write)
+    assert "accept: [/app/db.sqlite3]" in site.run("rosterctl restart", exit_code=2)
+    assert lab.stranger.get(web.address, "wal/").body == "1 ok 3"
 
     site.define(**keys, environment={"DATABASE": "/data/db.sqlite3"}, volumes=["files:/data"])
     (recipe,) = printed("data.md#sqlite-with-a-wal", "sh")

@@ -246,6 +246,28 @@ def test_user_gets_its_files_and_folders(host, machine, tmp_path, monkeypatch):
     assert not (tmp_path / "data").exists()
 
 
+def test_private_files_of_a_service_that_starts_as_root_stay_closed(host, machine):
+    Path("conf/keys").mkdir(0o700)
+    Path("conf/keys/key").write_text("text")
+    for file in ("conf/app.ini", "variables"):
+        Path(file).chmod(0o600)
+    service = {
+        "command": "stat -c '%n %U %a' /conf /conf/app.ini /conf/keys /written /inline",
+        "volumes": ["./conf:/conf:ro", "./variables:/written"],
+        "configs": [{"source": "inline", "mode": 0o400}],
+    }
+    write_project(service, configs={"inline": {"content": "text"}})
+    assert machine.docker("start", "--attach", create(host)["app"]).splitlines() == [
+        "/conf root 755",
+        "/conf/app.ini root 600",
+        "/conf/keys root 700",
+        "/written root 600",
+        "/inline root 400",
+    ]
+    Path("variables").chmod(0o644)
+    assert "/written root 644" in machine.docker("start", "--attach", create(host)["app"])
+
+
 def test_own_containers_get_no_proxy_of_the_client(host):
     with host.engine.mounted(IMAGE, "/run") as container:
         assert "me:pw" not in str(host.engine.container(container))

@@ -179,7 +179,7 @@ def test_databases_that_ran_on_two_volumes_never_get_one(host, laptop):
     ledger.run("down --volumes --yes --confirm upgraded")
 
 
-def test_second_replica_of_postgres_is_a_question_and_a_warning(host, laptop):
+def test_second_replica_of_postgres_is_a_question_also_in_a_script(host, laptop):
     ledger = Ledger(host, laptop, "scaled")
     ledger.define("db")
     ledger.run("deploy")
@@ -194,8 +194,9 @@ def test_second_replica_of_postgres_is_a_question_and_a_warning(host, laptop):
     ledger.edit(
         '"healthcheck"', '"entrypoint": ["sleep", "infinity"], "init": true, "x-healthcheck"'
     )  # spares the rows
-    output = ledger.run("deploy db")
-    assert f"warning: db: {' and '.join(containers(host, 'scaled', 'db'))} on web1" in output
+    ledger.run("deploy db", 2)
+    output = ledger.run("deploy db --accept shared-data")
+    assert f"attention: db: {' and '.join(containers(host, 'scaled', 'db'))} on web1" in output
     ledger.define("db")
     ledger.run("deploy db")
     ledger.require_all_rows_in("db")

@@ -13,7 +13,7 @@ from testbed.containers.lab import needs_lab
 from testbed.containers.quick_start import documented, failed
 from testbed.polling import until
 from tests.e2e.laptop import Checkout, Laptop, base_images, connect_by_wireguard, logins
-from tests.e2e.ledger import Ledger
+from tests.e2e.ledger import Ledger, postgres
 from tests.e2e.readme import containers, printed, until_served
 from tests.e2e.team import NOTES, SHOP, Team
 
@@ -235,6 +235,8 @@ def test_renamed_postgres_has_one_writer_after_its_release_is_undone(team):
     ledger.undo_rename()
     ledger.define("db")
     ledger.run_as_advised("deploy --yes")
+    ledger.define("db", analytics=postgres())
+    assert "[shared-data]" in ledger.run("deploy", 2)
     ledger.require_all_rows_in("db")
     ledger.run("down --volumes --yes --confirm ledger")
 

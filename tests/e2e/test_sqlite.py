@@ -33,7 +33,7 @@ SITE = {
     "labels": ["rosterd.hosts=orders", "rosterd.port=8000"],
     "volumes": ["./app.db:/db/app.db", "./app.py:/app.py:ro", "./VERSION:/VERSION:ro"],
     "restart": "unless-stopped",
-    "x-rosterd": {"snapshot": True},
+    "x-rosterd": {"snapshot": True, "accept": ["sqlite-wal"]},
 }
 
 
@@ -75,7 +75,10 @@ def test_the_way_back_outlasts_failed_rollbacks_and_has_every_row(lab: Lab, web:
     orders = Orders(lab, web)
     orders.deploy(1)
     orders.write(50)
-    assert "WAL" in orders.deploy(BROKEN, 1)  # snapshots 2 and 3
+    orders.run("cp compose.yaml accepted; sed -i 's/\"sqlite-wal\"//' compose.yaml")
+    assert "[sqlite-wal]" in orders.deploy(BROKEN, 2)
+    orders.run("mv accepted compose.yaml")
+    orders.deploy(BROKEN, 1)  # snapshots 2 and 3
     assert orders.read() == "1 ok 50"
     orders.write(3)
     orders.deploy(2)  # snapshot 4
@@ -115,5 +118,5 @@ def test_a_host_of_0_6_restores_a_sound_file_and_is_asked_about_the_way_back(lab
     orders.write(43)  # a checkpoint brings the migration into the file
 
     for _ in range(2):
-        orders.run("rosterctl rollback --watch 0", 1)  # snapshots 4 to 7
+        orders.run("rosterctl rollback --watch 0 --accept old-snapshot", 1)  # snapshots 4 to 7
     assert "deletes snapshot 2" in orders.run("rosterctl rollback --watch 0", 2)

@@ -120,7 +120,7 @@ def test_mounts_that_need_no_copy_get_the_new_images_files_and_their_owner(web: 
     assert ("[unwritable-path]" in output, "copying" in output) == (True, False)
 
 
-def test_file_from_after_a_restart_is_a_question_unless_the_output_is_in_a_file(web: Host) -> None:
+def test_file_from_after_a_restart_is_a_question_also_if_the_output_is_in_a_file(web: Host) -> None:
     site = Uploads(web, "asked")
     for image in ("my-app", "other-app"):
         site.define(image=image)
@@ -131,5 +131,5 @@ def test_file_from_after_a_restart_is_a_question_unless_the_output_is_in_a_file(
     for command in ("deploy", "rollback", "restart"):
         (question,) = site.answer(f"rosterctl {command}", lambda: "n", exit_code=2)
         assert ": /app/app.db [lost-files]" in question
-    assert site.answer("rosterctl deploy --watch 0 --accept variables >log 2>&1", lambda: "n") == []
+    assert len(site.answer("rosterctl deploy --watch 0 --accept variables >log 2>&1", lambda: "n", exit_code=2)) == 1
     assert ": /app/app.db [lost-files]" in site.run("cat log")

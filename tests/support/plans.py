@@ -17,7 +17,7 @@ class CheckedPlan:
         proposal = self.proposal = Proposal(request, self._plan, hosts, history)
         self.report = Report(Consent(proposal.command), has_steps=not self._plan.is_empty)
         self.report.add(review(proposal))
-        self.questions, self.terminal_questions = self._ids(Level.ASK), self._ids(Level.ASK_AT_TERMINAL)
+        self.questions = self._ids(Level.ASK)
         self.warnings, self.notes, self.repeated_notes = self._ids(Level.WARN), self._ids(*NOTES), self._ids(Level.NOTE)
 
     def __getattr__(self, name):

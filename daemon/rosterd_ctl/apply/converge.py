@@ -306,6 +306,7 @@ class Convergence:
 
         ended = self._ended_release(outcome, observed)
         self._tidy_up(ended, observed)
+        self._records.ledger = self._records.ledger.with_starts_ended(ended.number, observed.hosts)
         self._records.amend(ended)  # at last, so that a command which dies has not ended its release
         moves = open_moves(self._records.history, self._records.ledger)
         return Result(

@@ -108,6 +108,8 @@ def _present_state(result: Result) -> Iterator[str]:
         yield fault.state
     for fault in result.earlier_faults:
         yield f"as before, {fault.state}"
+    for name in _failed_data(result):
+        yield f"{name} keeps its new container, since a data service is never taken back"
     yield from _versions(result, result.observed)
     for desired in result.desired:
         if desired.displaced_by:
@@ -258,12 +260,21 @@ def _way_back_with_data(release: Release, snapshots: Sequence[EarlierData]) -> I
 
 
 def _next_release(release: Release, result: Result) -> str:
-    """Return the advice for the next attempt."""
+    """Return the advice for the next release. Data that has changed may rule out the usual one."""
     broken_sites = list(result.setbacks.broken_sites)
+    if failed_data := _failed_data(result):
+        return (
+            f"correct the fault, and run {rosterctl('deploy', *failed_data)}. "
+            "An earlier image may no longer read the data, so return to one only with a backup"
+        )
     if result.failures:
         return "deploy a fix: a rollback would meet the same data"
     if broken_sites:
         return f"deploy a fix, or restore the data of {_join(broken_sites)}"
+    return _next_attempt(release, result)
+
+
+def _next_attempt(release: Release, result: Result) -> str:
     if result.setbacks.is_interrupted:
         return "to try again, repeat the command"
     if release.rollback_to and not result.has_passed:
@@ -275,6 +286,13 @@ def _verb(release: Release) -> str:
     if release.is_restart:
         return "restart"
     return "roll back" if release.rollback_to else "deploy"
+
+
+def _failed_data(result: Result) -> list[str]:
+    """Return the data services that keep their new containers in spite of a fault."""
+    faulty = {fault.service for fault in result.faults}
+    new = (desired for desired in result.desired if desired.kind is Kind.DATA and desired.version is Version.NEW)
+    return [desired.name for desired in new if desired.name in faulty and not result.has_passed]
 
 
 def _given_up(result: Result) -> list[str]:

@@ -2,26 +2,31 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from typing import Final
 
 from rosterd_ctl.checks.finding import Finding
 from rosterd_ctl.checks.kinds import BY_ID, QUESTIONS, Check, Command, Level
+from rosterd_ctl.checks.stored_files import is_within
 from rosterd_ctl.errors import Refused
 
 _TABLE: Final = "docs/reference/checks.md"
 _ACCEPTED_BY_PATH: Final = (Check.LOST_FILES, Check.UNCOPIED_FILES)
 """Their id would also accept a database that the app creates later."""
-_NEVER_OF_ONE_SERVICE: Final = (
-    Check.OLDER_CHECKOUT,
-    Check.PROJECT_NAME,
-    Check.UNAPPLIED_EDIT,
-    Check.UNRELEASED_APP,
-    Check.GUESSED_DATA,
-    Check.UNLISTED_DATA,
+_LASTING_QUESTIONS: Final = (
+    Check.SHARED_DATA,
+    Check.SQLITE_WAL,
+    Check.UNCHECKED_FILES,
+    Check.OLD_SNAPSHOT,
+    Check.SHARED_ROUTE,
 )
+"""They are about how a service is, and not about one change. So the service can answer them for good."""
+_NEVER_OF_ONE_SERVICE: Final = (Check.PROJECT_NAME, Check.UNAPPLIED_EDIT, Check.GUESSED_DATA, Check.UNLISTED_DATA)
+_PLAIN_IN_YAML: Final = re.compile(r"[\w/.-]+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,30 +38,34 @@ class Consent:
     in_file: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The ids and paths of `x-rosterd.accept`, by service."""
     has_terminal: bool = False
-    is_attended: bool = False
-    """There is a terminal, and the messages do not go into a file."""
 
     def needs_answer(self, check: Check) -> bool:
         """Return whether a finding of this check stops the command, unless a person agrees at the terminal."""
         level = check.levels[self.command]
         if level not in QUESTIONS or check in self.accepted:
             return False
-        if level is Level.ASK_ALWAYS:
-            return True
-        if self.yes:
-            return False
-        names_all_its_answers = self.command is Command.DEPLOY and bool(self.accepted)
-        has_person = self.is_attended if level is Level.ASK_IF_ATTENDED else self.has_terminal
-        return level is Level.ASK or has_person or names_all_its_answers
-
-    def is_stopped_by(self, finding: Finding) -> bool:
-        """Return whether this very finding needs an answer."""
-        return self.needs_answer(finding.check) and (finding.may_stop_scripts or self.is_attended)
+        return level is Level.ASK_ALWAYS or not self.yes
 
     def is_meant(self, finding: Finding) -> bool:
-        """Return whether the Compose file ends this warning."""
+        """Return whether the Compose file ends this warning, or answers this question."""
+        if finding.paths:
+            spared = dispensable_paths(self.in_file, finding.service)
+            return all(any(is_within(path, place) for place in spared) for path in finding.paths)
         is_listed = finding.check.id in self.in_file.get(finding.service, ())
         return is_listed and not _why_not_in_file(finding.check.id)
+
+    def with_lasting_answer(self, finding: Finding) -> Finding:
+        """Return a question with the line that answers it for good, if there is such a line."""
+        entries = [finding.check.id] if finding.check in _LASTING_QUESTIONS else finding.paths
+        if not entries:
+            return finding
+        listed = dict.fromkeys([*self.in_file.get(finding.service, ()), *entries])
+        key = f"x-rosterd: {{accept: [{', '.join(map(_as_yaml, listed))}]}}"
+        return replace(finding, remedy=f"{finding.remedy}\nTo agree for good, give the service `{key}`".lstrip())
+
+
+def _as_yaml(entry: str) -> str:
+    return entry if _PLAIN_IN_YAML.fullmatch(entry) else json.dumps(entry.replace("$", "$$"), ensure_ascii=False)
 
 
 def dispensable_paths(in_file: Mapping[str, Sequence[str]], service: str) -> list[str]:
@@ -98,7 +107,7 @@ def _why_not_in_file(word: str) -> str:
         return f"{_describe_unknown(word, usable)}. A path begins with /"
     if check in _ACCEPTED_BY_PATH:
         return f"{word} would accept later files too: list the paths that may go, such as /app/static"
-    if check.is_warning and check not in _NEVER_OF_ONE_SERVICE:
+    if check in _LASTING_QUESTIONS or (check.is_warning and check not in _NEVER_OF_ONE_SERVICE):
         return ""
     if check.is_question:
         return f"{word} is a question: remove it, and give `--accept {word}` to the command"

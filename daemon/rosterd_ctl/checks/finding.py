@@ -18,8 +18,8 @@ class Finding:
     fact: str
     remedy: str = ""
     """It goes on with the fact's sentence, unless it begins with a capital letter. It may have several lines."""
-    may_stop_scripts: bool = True
-    """False for a case that its check has missed in an earlier release, where a script with `--accept` went on."""
+    paths: Sequence[str] = field(default=(), compare=False)
+    """The entries of `x-rosterd.accept` that would end it, if it is about stored files."""
     removals: Sequence[Removal] = field(default=(), compare=False)
     """The containers that it advises to remove. What that deletes is added before it is printed."""
 

@@ -21,16 +21,13 @@ class Level(Enum):
     REFUSE = "refuses"
     ASK_ALWAYS = "asks despite `--yes`"
     ASK = "asks"
-    ASK_AT_TERMINAL = "asks at a terminal"
-    ASK_IF_ATTENDED = "asks if attended"
     WARN = "warns"
     NOTE = "notes"
     NOTE_ONCE = "notes once"
 
 
-REFUSE, ASK_ALWAYS, ASK, ASK_AT_TERMINAL, ASK_IF_ATTENDED, WARN, NOTE, NOTE_ONCE = Level
-QUESTIONS: Final = (ASK_ALWAYS, ASK, ASK_AT_TERMINAL, ASK_IF_ATTENDED)
-WARNINGS: Final = (ASK_AT_TERMINAL, ASK_IF_ATTENDED, WARN)
+REFUSE, ASK_ALWAYS, ASK, WARN, NOTE, NOTE_ONCE = Level
+QUESTIONS: Final = (ASK_ALWAYS, ASK)
 NOTES: Final = (NOTE, NOTE_ONCE)
 
 _MOUNTS: Final = "deploys.md#mounts"
@@ -54,8 +51,8 @@ _BUILDS: Final = "deploys.md#builds"
 class Check(Enum):
     """A row has the id, the levels in a deploy, a rollback and a restart, and the place in `docs/reference`.
 
-    A check without a level does not apply to that command. Never raise a level so that it stops a script: scripts
-    rely on the exit code, and a rollback must not be refused for what has run before.
+    A check without a level does not apply to that command. Each question stops a script, so ask only where data or
+    a protection would be lost. A rollback must not be refused for what has run before.
     """
 
     # Storage
@@ -67,11 +64,12 @@ class Check(Enum):
     NEWER_DATA = "newer-data", None, REFUSE, None
     DROPPED_MOUNT = "dropped-mount", ASK, ASK, ASK, _MOUNTS
     FOREIGN_DATA = "foreign-data", ASK, ASK, ASK
-    SHARED_DATA = "shared-data", ASK_IF_ATTENDED, ASK_IF_ATTENDED, ASK_IF_ATTENDED
-    SQLITE_WAL = "sqlite-wal", ASK_AT_TERMINAL, ASK_AT_TERMINAL, ASK_AT_TERMINAL
+    SHARED_DATA = "shared-data", ASK, ASK, ASK
+    SQLITE_WAL = "sqlite-wal", ASK, ASK, ASK
     HIDDEN_FILES = "hidden-files", WARN, None, None, _MOUNTS
     UNWRITABLE_PATH = "unwritable-path", WARN, WARN, WARN, _MOUNTS
     READABLE_FILE = "readable-file", NOTE_ONCE, NOTE_ONCE, None, "projects.md#owners-and-modes"
+    PRIVATE_FILE = "private-file", NOTE_ONCE, NOTE_ONCE, None, "projects.md#owners-and-modes"
     HOME_PATH = "home-path", NOTE_ONCE, NOTE_ONCE, None, "projects.md#paths-of-your-machine"
     DATA_LOCATION = "data-location", NOTE_ONCE, NOTE_ONCE, None, _MOUNTS
 
@@ -80,8 +78,9 @@ class Check(Enum):
     REPLACED_FILES = "replaced-files", ASK_ALWAYS, None, None, _LATE_VOLUME
     UNCOPIED_FILES = "uncopied-files", ASK_ALWAYS, None, None, _LATE_VOLUME
     UNFILLED_MOUNT = "unfilled-mount", WARN, None, None, _LATE_VOLUME
-    LOST_FILES = "lost-files", ASK_IF_ATTENDED, ASK_IF_ATTENDED, ASK_IF_ATTENDED, _FILES
-    UNCHECKED_FILES = "unchecked-files", ASK_IF_ATTENDED, ASK_IF_ATTENDED, ASK_IF_ATTENDED, _FILES
+    LOST_FILES = "lost-files", ASK, ASK, ASK, _FILES
+    UNCHECKED_FILES = "unchecked-files", ASK, None, ASK, _FILES
+    START_FILES = "start-files", NOTE, NOTE, NOTE, _FILES
     SKIPPED_SEARCH = "skipped-search", NOTE, NOTE, NOTE, _FILES
 
     # Moves and snapshots
@@ -91,7 +90,7 @@ class Check(Enum):
     COPY_DATA = "copy-data", NOTE, NOTE, None, _MOVES
     BLOCKED_SNAPSHOT = "blocked-snapshot", REFUSE, REFUSE, REFUSE, _SNAPSHOTS
     LAST_SNAPSHOT = "last-snapshot", ASK, ASK, None, _SNAPSHOTS
-    OLD_SNAPSHOT = "old-snapshot", ASK_AT_TERMINAL, ASK_AT_TERMINAL, None, _SNAPSHOTS
+    OLD_SNAPSHOT = "old-snapshot", ASK, ASK, None, _SNAPSHOTS
     NO_DATA_UNDO = "no-data-undo", NOTE_ONCE, NOTE_ONCE, None, _SNAPSHOTS
 
     # Routes
@@ -100,6 +99,7 @@ class Check(Enum):
     TAKEN_ROUTE = "taken-route", REFUSE, REFUSE, REFUSE
     UNAPPLIED_PROTECTION = "unapplied-protection", REFUSE, None, None, "projects.md#data-with-a-route"
     LOST_PROTECTION = "lost-protection", ASK, ASK, ASK
+    SHARED_ROUTE = "shared-route", ASK, ASK, None, "daily-work.md#what-a-preview-shares-with-production"
     DOUBTFUL_LABEL = "doubtful-label", NOTE_ONCE, NOTE_ONCE, None, "labels.md"
 
     # Networks and ports
@@ -128,7 +128,7 @@ class Check(Enum):
     # Roles
     HALF_RELEASE = "half-release", ASK, None, None, _GUESS
     INHERITED_KIND = "inherited-kind", ASK, None, None, _APPS
-    UNRELEASED_APP = "unreleased-app", ASK_AT_TERMINAL, None, None, _GUESS
+    UNRELEASED_APP = "unreleased-app", ASK, None, None, _GUESS
     GUESSED_DATA = "guessed-data", WARN, None, None, _GUESS
     UNLISTED_DATA = "unlisted-data", WARN, None, None, _LIST
     APP_ON_EACH_HOST = "app-on-each-host", WARN, None, None, _APPS
@@ -142,7 +142,7 @@ class Check(Enum):
 
     # Images
     OLDER_IMAGE = "older-image", ASK, None, ASK, _OLDER
-    OLDER_CHECKOUT = "older-checkout", ASK_AT_TERMINAL, None, None, _OLDER
+    OLDER_CHECKOUT = "older-checkout", ASK, None, None, _OLDER
     EMPTY_BUILD_SECRET = "empty-build-secret", WARN, None, None, _BUILDS
     WRONG_PLATFORM = "wrong-platform", WARN, None, None, _BUILDS
     UNPULLED_IMAGE = "unpulled-image", NOTE_ONCE, None, None, "deploys.md#images"
@@ -160,7 +160,7 @@ class Check(Enum):
     UNAPPLIED_EDIT = "unapplied-edit", None, None, WARN
     DRIFT = "drift", NOTE, NOTE, NOTE, "deploys.md#plain-compose"
     ENDED_DRAIN = "ended-drain", NOTE, NOTE, NOTE
-    SKIPPED_MIGRATION = "skipped-migration", NOTE, None, None
+    SKIPPED_MIGRATION = "skipped-migration", NOTE, WARN, None, _JOBS
     OTHER_PROFILE = "other-profile", NOTE_ONCE, None, None
     NO_RESTART_POLICY = "no-restart-policy", NOTE_ONCE, NOTE_ONCE, None
     UNUSED_HOST = "unused-host", NOTE_ONCE, NOTE_ONCE, None
@@ -185,9 +185,9 @@ class Check(Enum):
 
     @property
     def is_warning(self) -> bool:
-        """True if a command prints it as a warning, and none is stopped by it without a terminal."""
+        """True if a command prints it as a warning, and none is stopped by it."""
         levels = set(self.levels.values())
-        return not levels.isdisjoint(WARNINGS) and levels.isdisjoint((REFUSE, ASK_ALWAYS, ASK))
+        return WARN in levels and levels.isdisjoint((REFUSE, ASK_ALWAYS, ASK))
 
 
 BY_ID: Final = {check.id: check for check in Check}
@@ -197,7 +197,7 @@ WITHOUT_STEPS: Final = {
     Check.UNPULLED_IMAGE: NOTE,
     Check.HALF_RELEASE: ASK,
     # Retired containers are removed all the same.
-    Check.LOST_FILES: ASK_IF_ATTENDED,
-    Check.UNCHECKED_FILES: ASK_IF_ATTENDED,
+    Check.LOST_FILES: ASK,
+    Check.UNCHECKED_FILES: ASK,
 }
 """The levels in a plan with nothing to do. Such a plan asks no other question."""

@@ -10,7 +10,13 @@ from typing import Final
 from rosterd_ctl.checks.finding import Finding, first_of
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
-from rosterd_ctl.checks.stored_files import is_disposable, is_within, new_storage, replaced_containers
+from rosterd_ctl.checks.stored_files import (
+    is_disposable,
+    is_surely_disposable,
+    is_within,
+    new_storage,
+    replaced_containers,
+)
 from rosterd_ctl.hints import docker_on, rosterctl
 from rosterd_ctl.planning.late_copies import LateCopy
 from rosterd_ctl.planning.moves import Place
@@ -144,8 +150,10 @@ def _warning(proposal: Proposal, covered: Covered, obstacle: str) -> Finding:
     fact = f"the new mount at {covered.mount.target} will lack {files}"
     if covered.has_content:
         obstacle = f"--copy-data overwrites nothing, and {covered.place} has content"
-    check = Check.LOST_FILES if covered.example else Check.UNFILLED_MOUNT
-    return Finding(check, covered.container.service, fact, obstacle or _copy_advice(proposal), may_stop_scripts=False)
+    remedy = obstacle or _copy_advice(proposal)
+    if covered.example and not is_surely_disposable(covered.mount.target):
+        return Finding(Check.LOST_FILES, covered.container.service, fact, remedy, [covered.mount.target])
+    return Finding(Check.UNFILLED_MOUNT, covered.container.service, fact, remedy)
 
 
 def _refusal(proposal: Proposal, covered: Covered, obstacle: str) -> Finding:

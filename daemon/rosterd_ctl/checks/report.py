@@ -11,7 +11,7 @@ from typing import Final
 from rosterd_ctl import log
 from rosterd_ctl.checks.consent import Consent
 from rosterd_ctl.checks.finding import Finding, first_of, merged
-from rosterd_ctl.checks.kinds import NOTES, QUESTIONS, WARNINGS, WITHOUT_STEPS, Check, Level
+from rosterd_ctl.checks.kinds import NOTES, QUESTIONS, WITHOUT_STEPS, Check, Level
 from rosterd_ctl.console import ask_to_go_on, print_message
 from rosterd_ctl.errors import Refused
 
@@ -37,7 +37,8 @@ class Report:
             if level and not self._consent.is_meant(finding):
                 self._levels[finding] = level
         if refusals := merged(self.at(Level.REFUSE)):
-            questions = [f"attention: {finding}" for finding in merged(self.at(Level.ASK_ALWAYS))]
+            unanswered = map(self._consent.with_lasting_answer, self.at(Level.ASK_ALWAYS))
+            questions = [f"attention: {finding}" for finding in merged(unanswered)]
             raise Refused("\n".join([*map(str, refusals), *questions]))
 
     def _level_of(self, check: Check) -> Level | None:
@@ -53,14 +54,14 @@ class Report:
     # --- questions and warnings ------------------------------------------------------------------------------------
 
     def print_questions(self) -> None:
-        _print("attention", self.at(Level.ASK_ALWAYS, Level.ASK))
+        _print("attention", map(self._consent.with_lasting_answer, self.at(*QUESTIONS)))
 
     def print_warnings(self) -> None:
-        _print("warning", self.at(*WARNINGS))
+        _print("warning", self.at(Level.WARN))
 
     def ask(self) -> None:
         """Return if the user agrees to each question. Raises Refused."""
-        unanswered = [finding for finding in self.at(*QUESTIONS) if self._consent.is_stopped_by(finding)]
+        unanswered = [finding for finding in self.at(*QUESTIONS) if self._consent.needs_answer(finding.check)]
         if not unanswered:
             return
         if not self._consent.has_terminal:

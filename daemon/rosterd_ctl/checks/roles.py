@@ -19,6 +19,7 @@ def findings(proposal: Proposal) -> Iterator[Finding]:
     yield from _guessed_kinds(proposal)
     if proposal.request.is_rollback:
         yield from _kept_images(proposal)
+        yield from map(_skipped_job, proposal.plan.skipped_jobs)
         for service in proposal.created:
             yield from _repeated_job(service, proposal.history)
             yield from _downgrade(proposal, service)
@@ -106,7 +107,7 @@ def _data_left_behind(proposal: Proposal) -> Iterator[Finding]:
 
 
 def _half_release(proposal: Proposal, apps: Sequence[str]) -> Finding:
-    """Return the finding for apps that stay behind. An older project may have scripts that expect no question."""
+    """Return the finding for apps that stay behind. The scripts of an older project know it by another id."""
     if roles.asks_if_behind(proposal.history):
         check = Check.HALF_RELEASE
     elif proposal.created:
@@ -149,7 +150,7 @@ def _undeclared_job(proposal: Proposal, service: Service) -> Iterator[Finding]:
     name = service.name
     dependents = [user for user in project.services_named(project.users_of(service)) if name in user.needs]
     if any(user.kind is Kind.SITE or units.sites_of(project, user) for user in dependents):
-        remedy = "Give it `x-rosterd: {kind: migration}`, so that a rollback does not run it again"
+        remedy = "If it prepares the database, give it `x-rosterd: {kind: migration}`, so that no rollback runs it"
         yield Finding(Check.UNDECLARED_JOB, name, "it is a job that a site depends on, so it runs first", remedy)
     elif not service.declared_kind:
         remedy = (
@@ -189,6 +190,12 @@ def _kept_images(proposal: Proposal) -> Iterator[Finding]:
             fact = "it keeps its image, since it has run as data, and an older image may not read its files"
             remedy = f"To take it back too, check out the earlier source, and run {rosterctl('deploy', name)}"
             yield Finding(Check.KEPT_IMAGE, name, fact, remedy)
+
+
+def _skipped_job(name: str) -> Finding:
+    fact = "it is a job that may be a migration, so this rollback does not run its earlier version"
+    remedy = f"If that version is safe on today's data, run {rosterctl('run', name)} afterwards"
+    return Finding(Check.SKIPPED_MIGRATION, name, fact, remedy)
 
 
 def _repeated_job(service: Service, history: History) -> Iterator[Finding]:

@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 
 from rosterd_ctl.checks.finding import Finding
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
-from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.planning.protections import lost_protections
 from rosterd_ctl.project.graphs import inverted
-from rosterd_ctl.project.kinds import has_route
 from rosterd_ctl.project.model import Kind, Project, Service, project_index
-from rosterd_ctl.remote.running import PROJECT, Container, HostState
+from rosterd_ctl.remote.running import PROJECT, HostState
 from rosterd_node.registrar import admission
 from rosterd_node.registrar.findings import of_labels
 from rosterd_node.registrar.labels import PREFIX
-from rosterd_node.shared.tag_names import protection_in_label
 from rosterd_node.shared.tags import switch
 
 
@@ -27,15 +24,16 @@ def findings(proposal: Proposal) -> Iterator[Finding]:
         yield from _lost_protections(proposal, service)
     for service, host in proposal.creations():
         yield from _routes_of_neighbours(service, host)
-    for service in proposal.project.services_of_kind(Kind.DATA):
-        if service.follows_list and service.name not in proposal.created_names:
-            yield from _unapplied_protections(service, proposal.hosts)
 
 
 def routes_in(labels: Mapping[str, str]) -> set[str]:
     """Return the routes that a container needs for itself. With these labels it may share them, or have none."""
     if labels.keys() & {f"{PREFIX}{key}" for key in ("role", "canary", "enable")}:
         return set()
+    return declared_routes(labels)
+
+
+def declared_routes(labels: Mapping[str, str]) -> set[str]:
     names, paths = (labels.get(f"{PREFIX}{key}", "").replace(",", " ").split() for key in ("hosts", "paths"))
     return {f"{name}{path}" for name in names for path in paths or [""]}
 
@@ -100,23 +98,3 @@ def _lost_protections(proposal: Proposal, service: Service) -> Iterator[Finding]
     for labels in earlier_labels:
         for change in lost_protections(labels, service.labels):
             yield Finding(Check.LOST_PROTECTION, service.name, change)
-
-
-def _unapplied_protections(service: Service, hosts: Collection[HostState]) -> Iterator[Finding]:
-    """Yield a finding if the file closes the route of a data service further than its container has it."""
-    for host in hosts:
-        for container in host.present(service.name):
-            if has_route(container.labels) and _is_stricter(service, container):
-                fact = "its labels now admit fewer clients, but it is data, and would stay as open as it is"
-                remedy = f"run {rosterctl('deploy', service.name)} first"
-                yield Finding(Check.UNAPPLIED_PROTECTION, service.name, fact, remedy)
-
-
-def _is_stricter(service: Service, container: Container) -> bool:
-    """Return whether a service's labels may keep out a client that its container admits."""
-    if not has_route(service.labels) or any(lost_protections(before=service.labels, after=container.labels)):
-        return True
-    for label in service.labels.keys() - container.labels.keys():
-        if label.startswith(PREFIX) and protection_in_label(label.removeprefix(PREFIX), service.labels[label]):
-            return True
-    return False

@@ -16,16 +16,24 @@ from rosterd_ctl.state.history import History
 
 _DISPOSABLE: Final = re.compile(
     r"""
-    ^/(dev|run|var/run|var/lock|var/lib/apt)/
+    ^/(dev|run|var/run|var/lock|var/lib/(apt|nginx|php))/
     | /sbin/docker-init$
     | /([^/]*[._-])?(te?mp|caches?|logs?)/
-    | /(__pycache__|\.npm|\.next|php/sessions|storage/framework)/
-    | \.(pyc|te?mp|cache|pid|lock|sock|log([.-][\d-]+)?(\.gz)?)$
+    | /(\.|flask_|php_?)?sessions?/
+    | /(__pycache__|\.npm|\.next|storage/framework|templates_c|caddy/locks)/
+    | /(sess_\w+|nohup\.out|caddy/(autosave\.json|last_clean\.json|instance\.uuid))$
+    | \.(py[co]|te?mp|cache|pid|lock|sock|log([.-][\d-]+)?(\.gz)?)$
     | /(\.\w+_history|\.lesshst|\.viminfo|\.wget-hsts|celerybeat-schedule[^/]*)$
     """,
     re.VERBOSE | re.IGNORECASE,
 )
-"""Temporary files, caches and logs, by their usual names, and the mount point of `init: true`."""
+"""The usual names of temporary and compiled files, caches, sessions and logs, and the mount point of `init: true`."""
+_SURELY_DISPOSABLE: Final = re.compile(r"/\.?(te?mp|caches?|logs?|sessions?)/")
+"""Unlike `audit_logs`, such a name leaves no doubt."""
+_DATABASE: Final = re.compile(r"\.(db|sqlite3?|db3|rdb|aof|mdb|duckdb|bolt)$|-(wal|journal)$", re.IGNORECASE)
+_CODE: Final = re.compile(
+    r"/(node_modules|vendor|(site|dist)-packages)/|\.([cm]?js|[jt]sx?|map|py|php|rb|s?css|html|md|[mp]o|svg|png|jpg)$"
+)
 _JOURNAL: Final = re.compile(r"-(wal|shm|journal)$")
 
 
@@ -35,6 +43,19 @@ def is_within(path: str, folder: str) -> bool:
 
 def is_disposable(folder: str) -> bool:
     return bool(_DISPOSABLE.search(f"{folder}/"))
+
+
+def is_surely_disposable(folder: str) -> bool:
+    return bool(_SURELY_DISPOSABLE.search(f"{folder}/"))
+
+
+def is_named_as_database(path: str) -> bool:
+    return bool(_DATABASE.search(path))
+
+
+def is_code_of_image(path: str, added: Collection[str]) -> bool:
+    """Return whether a changed path is the app's own code, as after a `chown -R`."""
+    return path not in added and bool(_CODE.search(path))
 
 
 def database_of(path: str) -> str:
@@ -70,7 +91,7 @@ def may_store_files(container: Container, history: History) -> bool:
 def may_be_data(path: str, container: Container) -> bool:
     """Return whether a path is neither disposable nor a mount point.
 
-    The journal of a mounted database is left out, since it has a warning of its own.
+    The journal of a mounted database is left out, since it has a question of its own.
     """
     return not _DISPOSABLE.search(path) and database_of(path) not in container.mounts
 
@@ -132,7 +153,13 @@ def _folders_above(path: str) -> Iterator[str]:
         path = parent
 
 
+def samples_of(paths: Sequence[str]) -> set[str]:
+    """Return the paths that stand for all: one of each folder and type, and each database."""
+    by_type = {(posixpath.dirname(path), posixpath.splitext(path)[1]): path for path in paths}
+    return {*by_type.values(), *filter(is_named_as_database, paths)}
+
+
 def _telling_first(paths: Sequence[str], added: Collection[str]) -> list[str]:
     """Sort paths so that a few stand for many: one of each folder and type, the new ones first, from the top down."""
-    unlike = set({(posixpath.dirname(path), posixpath.splitext(path)[1]): path for path in paths}.values())
+    unlike = samples_of(paths)
     return sorted(paths, key=lambda path: (path not in unlike, path not in added, path.count("/")))

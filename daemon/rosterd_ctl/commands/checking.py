@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from rosterd_ctl.checks import on_hosts
+from rosterd_ctl.checks import on_hosts, shared_routes
 from rosterd_ctl.checks.finding import Finding
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
@@ -36,5 +36,7 @@ def check_plan(
         report.add(moving.findings(plan))
     for host, container in session.retired_containers():
         report.add([Finding(Check.DRIFT, "", describe_retired(container, host.name))])
-    report.add(ended_drains(proposal, session.found.served()))
+    serving = session.found.served()
+    report.add(ended_drains(proposal, serving))
+    report.add(shared_routes.findings(proposal, serving))
     return plan, report

@@ -84,11 +84,6 @@ class Needs:
     """It applies nothing of the file, but reads all of it if it can, in order to name the edits that wait."""
     on_replaces_all_hosts: bool = False
     """Otherwise --on replaces only `x-rosterd.hosts`, and the balancers and the hosts of single services stay."""
-    accepts_empty_name: bool = False
-    """As for Compose, `-p "$UNSET"` means the file's own project, which a preview's job must never reach.
-
-    Only commands that have always accepted it, and that overwrite no data, go on after a warning.
-    """
     logs_in_early: bool = True
     """False if the command connects by itself, or chooses among the named hosts, or first checks what it was given."""
 
@@ -100,7 +95,6 @@ SETUP: Final = Needs(
     follows=(Option.ON, Option.ENV_FILE, Option.PROFILE),
     reads=Reads.TARGETS,
     connects=Connects.ALL,
-    accepts_empty_name=True,
     logs_in_early=False,
 )
 
@@ -109,7 +103,6 @@ PASSWD: Final = Needs(
     follows=(Option.ON, Option.ENV_FILE),
     reads=Reads.TARGETS,
     connects=Connects.ALL,
-    accepts_empty_name=True,
     logs_in_early=False,
 )
 
@@ -120,7 +113,6 @@ DEPLOY: Final = Needs(
     connects=Connects.ALL,
     search=Search.PLACED_AND_RETURNED,
     recovery=Recovery.BEFORE_PLAN,
-    accepts_empty_name=True,
 )
 
 ROLLBACK: Final = Needs(
@@ -130,7 +122,6 @@ ROLLBACK: Final = Needs(
     connects=Connects.ALL,
     search=Search.PLACED_AND_RETURNED,
     recovery=Recovery.BEFORE_PLAN,
-    accepts_empty_name=True,
 )
 
 RESTART: Final = Needs(
@@ -148,7 +139,6 @@ HISTORY: Final = Needs(
     follows=(Option.NAME, Option.ON, Option.ENV_FILE),
     reads=Reads.TARGETS,
     connects=Connects.ANY,
-    accepts_empty_name=True,
 )
 
 PS: Final = Needs(
@@ -157,7 +147,6 @@ PS: Final = Needs(
     reads=Reads.TARGETS_IF_POSSIBLE,
     connects=Connects.ANY,
     search=Search.PLACED,
-    accepts_empty_name=True,
 )
 
 LOGS: Final = Needs(
@@ -165,7 +154,6 @@ LOGS: Final = Needs(
     follows=(Option.NAME, Option.ON, Option.ENV_FILE),
     reads=Reads.TARGETS_IF_POSSIBLE,
     connects=Connects.ANY,
-    accepts_empty_name=True,
 )
 
 EXEC: Final = Needs(
@@ -194,7 +182,6 @@ SNAPSHOTS: Final = Needs(
     reads=Reads.TARGETS,
     connects=Connects.ANY,
     on_replaces_all_hosts=True,
-    accepts_empty_name=True,
 )
 
 RESTORE_SNAPSHOT: Final = Needs(
@@ -214,7 +201,6 @@ STATUS: Final = Needs(
     reads=Reads.TARGETS,
     connects=Connects.ANY,
     on_replaces_all_hosts=True,
-    accepts_empty_name=True,
 )
 
 MAINTENANCE: Final = Needs(
@@ -223,7 +209,6 @@ MAINTENANCE: Final = Needs(
     reads=Reads.TARGETS,
     connects=Connects.ANY,
     on_replaces_all_hosts=True,
-    accepts_empty_name=True,
 )
 
 _REACH_ALL_BALANCERS: Final = ("drain", "maint", "ready", "watch", "forget", "keys")
@@ -249,7 +234,6 @@ def for_balancer_command(name: str, arguments: Collection[str] = ()) -> Needs:
         reads=Reads.TARGETS,
         connects=Connects.ANY,
         on_replaces_all_hosts=True,
-        accepts_empty_name=True,
     )
 
 
@@ -261,6 +245,5 @@ def for_host_command(name: str) -> Needs:
         reads=Reads.TARGETS_UNLESS_ON,
         connects=Connects.ANY,
         on_replaces_all_hosts=True,
-        accepts_empty_name=True,
         logs_in_early=False,
     )

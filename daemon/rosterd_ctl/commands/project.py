@@ -5,15 +5,12 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Final
 
 from rosterd_ctl.commands.needs import Needs, Option, Reads
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.checkout import Checkout, Selection, Targets
 from rosterd_ctl.project.model import Document, External
-
-EMPTY_NAME: Final = "the name after -p is empty: give the project's name, or leave -p out"
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +22,6 @@ class ChosenProject:
     targets: Targets
     config: Document = field(default_factory=dict)
     written: Document = field(default_factory=dict)
-    has_empty_name: bool = False
     external: External = field(default_factory=External)
 
     def named_urls(self, needs: Needs) -> Sequence[str]:
@@ -37,9 +33,9 @@ class ChosenProject:
 
 def choose_project(command: str, needs: Needs, selection: Selection, *, has_empty_name: bool) -> ChosenProject:
     """Read as much of the checkout as a command needs, and print what its options will not do. Raises Refused."""
-    if has_empty_name and not needs.accepts_empty_name:
-        raise Refused(EMPTY_NAME)
-    chosen = replace(_read(needs, selection), has_empty_name=has_empty_name)
+    if has_empty_name:  # Compose would take the file's own project, which a preview's job must never reach
+        raise Refused("the name after -p is empty: give the project's name, or leave -p out")
+    chosen = _read(needs, selection)
     for line in _notes_on_options(command, needs, chosen):
         print_message(line)
     for ignored in (*chosen.targets.dotted_keys, *chosen.targets.lost_keys):  # it may be why no host responds
@@ -71,9 +67,6 @@ def _notes_on_options(command: str, needs: Needs, chosen: ChosenProject) -> Iter
     selection = chosen.selection
     name = chosen.targets.name
     acts_on = needs.acts_on.format(project=name or "the project")
-    if chosen.has_empty_name:
-        effect = f"so the project is {name}" if name else "and has no effect"
-        yield f"warning: the name after -p is empty, {effect}"
     for option, value in ((Option.NAME, selection.name), (Option.ON, selection.hosts)):
         if value and option not in needs.follows:
             yield f"note: {option} does not limit {command}. It acts on {acts_on}"

@@ -29,7 +29,7 @@ from rosterd_ctl.commands.change import Change, Question
 from rosterd_ctl.commands.hosts import Connections, ProjectHosts
 from rosterd_ctl.commands.needs import Connects, Needs, Option, Recovery, Search
 from rosterd_ctl.commands.project import ChosenProject
-from rosterd_ctl.console import are_messages_in_file, asking, confirm, has_terminal, print_message
+from rosterd_ctl.console import asking, confirm, has_terminal, print_message
 from rosterd_ctl.errors import CtlError, Refused
 from rosterd_ctl.jobs import in_background, in_parallel
 from rosterd_ctl.project.model import Kind
@@ -262,14 +262,8 @@ class Session:
 
     def consent(self, command: Command) -> Consent:
         """Return what the options and the Compose file have agreed to for a release."""
-        return Consent(
-            command,
-            self.options.yes,
-            self.options.accepted,
-            self.chosen.targets.accepted,
-            has_terminal=has_terminal(),
-            is_attended=has_terminal() and not are_messages_in_file(),
-        )
+        in_file = self.chosen.targets.accepted
+        return Consent(command, self.options.yes, self.options.accepted, in_file, has_terminal=has_terminal())
 
     def carry_out(self, change: Change) -> None:
         """Ask, lock, check that the plan still holds, act and verify. Raises CtlError."""

@@ -47,7 +47,7 @@ def check_release(session: Session, proposal: Proposal, *, copies_data: bool) ->
             limit_s = LIMIT_S
         elif proposal.command is Command.ROLLBACK:
             limit_s = ROLLBACK_LIMIT_S
-    unfinished = Check.UNCHECKED_FILES if would_ask else Check.SKIPPED_SEARCH
+    unfinished = Check.UNCHECKED_FILES if would_ask and proposal.needs(Check.UNCHECKED_FILES) else Check.SKIPPED_SEARCH
     endings = list(_removed_by_release(session, proposal, saved))
     return copies, findings + file_search.findings(session.project, endings, session.diffs, limit_s, unfinished)
 
@@ -60,8 +60,8 @@ def check_down(session: Session) -> list[Finding]:
     for ending in endings:
         facts = wal_warnings(ending.host, [ending.container])
         findings += [Finding(Check.SQLITE_WAL, ending.container.service, fact, WAL_REMEDY) for fact in facts]
-    consent = session.consent(Command.DEPLOY)  # the file accepts a warning for every command
-    return [finding for finding in findings if not consent.is_meant(finding)]
+    consent = session.consent(Command.DEPLOY)  # the file answers for every command
+    return [consent.with_lasting_answer(finding) for finding in findings if not consent.is_meant(finding)]
 
 
 def describe_losses(session: Session, removals: Sequence[Removal]) -> list[str]:
@@ -91,7 +91,8 @@ def _removed_by_release(session: Session, proposal: Proposal, saved: Mapping[str
     for state, container in stored_files.replaced_containers(proposal):
         service = container.service
         spared = [*saved.get(service, ()), *dispensable_paths(session.chosen.targets.accepted, service)]
-        yield Ending(session.host_named(state.name), container, spared, is_thorough=service in saved)
+        served_at = session.seen.ledger.served_at.get(container.short_id)
+        yield Ending(session.host_named(state.name), container, spared, service in saved, served_at)
     dropped = [(session.host_named(state.name), each) for state, each in stored_files.dropped_containers(proposal)]
     yield from _without_successor(session, dropped)
 
@@ -101,4 +102,4 @@ def _without_successor(session: Session, placed: Iterable[tuple[Host, Container]
     for host, container in (*placed, *session.retired_containers()):
         if stored_files.may_store_files(container, session.seen.history):
             spared = dispensable_paths(session.chosen.targets.accepted, container.service)
-            yield Ending(host, container, spared, may_stop_scripts=False)
+            yield Ending(host, container, spared, served_at=session.seen.ledger.served_at.get(container.short_id))

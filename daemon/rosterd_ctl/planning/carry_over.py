@@ -85,7 +85,8 @@ def has_been_open(hosts: Sequence[HostState], history: History, service: Service
 def keep_private_modes(project: Project, history: History) -> Project:
     """Return the project with no file more readable than in the last release.
 
-    Git does not store who may read a file, so a colleague's clone would open a key to all users.
+    Git does not store who may read a file, so a colleague's clone would open a key to all users. A file of root's
+    is the exception, since its reader may need the `chmod`. The plan asks before it opens one.
     """
     services = dict(project.services)
     for name in services.keys() & history.services.keys():
@@ -96,7 +97,7 @@ def keep_private_modes(project: Project, history: History) -> Project:
 
 def _keep_private(mount: Mount, released: Service) -> Mount:
     owned = ownership_of(released, mount)
-    if owned is None or mount.target in released.details.get("access", {}):
+    if owned is None or not owned.uid or mount.target in released.details.get("access", {}):
         return mount
     modes = {name: mode & (0o700 | owned.modes.get(name, mode)) for name, mode in mount.modes.items()}
     return replace(mount, modes=modes)

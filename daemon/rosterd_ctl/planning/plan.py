@@ -23,6 +23,7 @@ from rosterd_ctl.planning.rollback import changed_migrations
 from rosterd_ctl.project import guesses, units
 from rosterd_ctl.project.graphs import dependencies_first, inverted, reachable
 from rosterd_ctl.project.model import APP, Document, External, Kind, Project, Service, Storage
+from rosterd_ctl.project.ownership import closed_by_root
 from rosterd_ctl.remote.running import CONFIG_HASH, Container, HostState
 from rosterd_ctl.state.endpoints import Neighbours
 from rosterd_ctl.state.history import History
@@ -60,6 +61,8 @@ class Step:
     """What is copied out of its old container, once that has stopped."""
     departures: tuple[Departure, ...] = ()
     """What is stopped just before it starts."""
+    may_convert_data: bool = False
+    """It is data, and gets another image than the one that has last run."""
 
     def with_late_copies(self, copies: Sequence[LateCopy]) -> Step:
         own = tuple(copy for copy in copies if copy.service == self.service.name)
@@ -151,6 +154,8 @@ class Plan:
     """The workers that start before the sites, by a guess."""
     returned_migrations: Sequence[str] = ()
     """Those that a rollback makes what they were in its target, without running them."""
+    skipped_jobs: Sequence[str] = ()
+    """The jobs that a rollback treats like these, since they may be migrations."""
     new_data: Sequence[str] = ()
     """The sites and workers that become data. The history has to record that, even if no container changes."""
     left_out: Sequence[Takeover] = ()
@@ -270,6 +275,7 @@ class Planner:
             image_changes=image_changes(created, self._hosts, self._history),
             init_jobs=[service.name for service in created if self._is_init_job(service)],
             returned_migrations=self._returned_migrations,
+            skipped_jobs=self._skipped_jobs,
             new_data=self._new_data,
             left_out=list(self._left_out.values()),
         )
@@ -299,7 +305,24 @@ class Planner:
 
     @cached_property
     def _returned_migrations(self) -> list[str]:
-        return changed_migrations(self._released, self._project) if self._request.is_rollback else []
+        if not self._request.is_rollback:
+            return []
+        released = self._released.services
+        jobs = self._project.services_named(self._skipped_jobs)
+        changed = [job.name for job in jobs if job.name not in released or released[job.name].version != job.version]
+        return [*changed_migrations(self._released, self._project), *changed]
+
+    @cached_property
+    def _skipped_jobs(self) -> list[str]:
+        if not self._request.is_rollback:
+            return []
+        workers = self._project.services_of_kind(Kind.WORKER)
+        return [job.name for job in workers if self._may_migrate(job) and not self._is_current(job)]
+
+    def _may_migrate(self, service: Service) -> bool:
+        """Return whether a service is a job that may be a migration, although the file does not declare that."""
+        is_job = service.kind is Kind.WORKER and self._history.is_job(service.name)
+        return is_job and guesses.may_migrate(self._project, service)
 
     def _is_adopted_database(self, service: Service, stepped: Collection[str]) -> bool:
         """Return whether a data service runs in a container that plain Compose or an undone release has made.
@@ -338,6 +361,14 @@ class Planner:
             return self._has_run(service)
         if roles.leaves_data(service, self._released):  # its first container as a site or a worker
             return False
+        released = self._released.services.get(service.name)
+        if released and closed_by_root(released) != closed_by_root(service):
+            return False
+        if released and self._may_migrate(service):  # after a rollback, its container is of another version
+            return released.version == service.version and not self._is_missing(service)
+        return self._has_right_containers(service)
+
+    def _has_right_containers(self, service: Service) -> bool:
         for host in self._hosts:
             running = self._history.in_service(host, service.name)
             if len(running) != self._replicas(service, host):
@@ -506,7 +537,8 @@ class Planner:
         proxies = tuple(name for name in units.proxies_of(self._project, service) if name != site)
         action = self._action(service)
         departures = self._departures.before(service, keeps_container=action.keeps_container)
-        return Step(action, service, replicas, proxies=proxies, departures=departures)
+        may_convert = service.kind is Kind.DATA and bool(image_changes([service], self._hosts, self._history))
+        return Step(action, service, replicas, proxies=proxies, departures=departures, may_convert_data=may_convert)
 
     @cached_property
     def _departures(self) -> Departures:
@@ -562,6 +594,8 @@ class Planner:
 
     def _is_pending(self, service: Service) -> bool:
         """Return whether a service has to start before those that depend on it: it is missing, or a changed job."""
+        if service.name in self._skipped_jobs:
+            return False
         if self._is_missing(service):
             return True
         is_job = service.kind is Kind.WORKER and self._history.is_job(service.name)
@@ -572,6 +606,8 @@ class Planner:
     def _is_due(self, service: Service) -> bool:
         """Return whether the request calls for a step for this service."""
         named = self._request.named
+        if service.name in self._skipped_jobs:
+            return False
         if any(not named or service.name in named or app.name in named for app in self._changed_apps(service)):
             return True
         if named and service.name not in named:
@@ -613,7 +649,7 @@ class Planner:
 
     def _left_reason(self, service: Service) -> str:
         """Return the plan's words for a service without a step."""
-        if service.name in self._returned_migrations:
+        if service.name in (*self._returned_migrations, *self._skipped_jobs):
             return "gets that release's definition, and is not run"
         if service.name in self._new_data and self._is_current(service):
             return "is recorded as data, and keeps its container"

@@ -18,9 +18,12 @@ _HOST: Final = re.compile(r"(?:@|//|host[= ]|-h )([\w.-]+)|([\w.-]+):\d")
 
 
 def is_auxiliary(project: Project, name: str) -> bool:
-    """Return whether a project has this service as data, and nothing relies on it."""
+    """Return whether a project has this service as data, and nothing relies on it. Any port may have a client."""
     service = project.services.get(name)
-    return service is not None and service.kind is Kind.DATA and stands_alone(project, service)
+    if service is None or service.kind is not Kind.DATA:
+        return False
+    has_port = service.offered_ports or service.definition.get("ports") or service.definition.get("expose")
+    return not has_port and stands_alone(project, service)
 
 
 def stands_alone(project: Project, service: Service) -> bool:

@@ -91,7 +91,7 @@ class ServiceKeys:
     kind: str = _key(_parse_kind, str)
     snapshot: bool = _key(_parse_flag, bool)
     accept: tuple[str, ...] = _key(_parse_accepted, tuple)
-    """The ids of the warnings that are meant, and the paths that may end with its container."""
+    """The ids of the findings that are meant, and the paths that may end with its container."""
 
 
 Keys = TypeVar("Keys", ProjectKeys, ServiceKeys)

@@ -8,6 +8,7 @@
 | is it the app behind a site? | `sites_in_front` |
 | does it pass requests on to another service? | `may_proxy` |
 | does it have to start before a site? | `may_be_behind` and `may_prepare_sites` |
+| may a job change a database? | `may_migrate` |
 | has it got `kind: app` by mistake? | `may_inherit_app` |
 
 `x-rosterd.data` replaces the first guess, and `x-rosterd.kind` the guess of an app. `doubts` explains each guess that a
@@ -28,6 +29,11 @@ _SOCKET_PATH: Final = re.compile(r"^(/var)?/run(/|$)|^/tmp$|sock(et)?s?$")
 _CACHE_OR_LOG: Final = re.compile(r"(/\.?cache|^/var/log)(/|$)")
 _WORKER_NAME: Final = re.compile(r"(?<![a-z])(worker|celery|sidekiq|queue|cron|scheduler|beat|backup)", re.IGNORECASE)
 _JOB_NAME: Final = re.compile(r"(?<![a-z])(init|setup|migrat|seed|collectstatic)", re.IGNORECASE)
+_MIGRATION_WORD: Final = re.compile(
+    r"migrat|flyway|liquibase|alembic|dbmate|sqitch|schema|(?<![a-z])(goose|atlas|prisma|upgrade|db:)", re.IGNORECASE
+)
+_DATABASE_WORD: Final = re.compile(r"(?<![a-z])(init|setup|seed|prestart|prepare|bootstrap|db)|sql", re.IGNORECASE)
+_ASSET_WORD: Final = re.compile(r"static|asset|cache|webpack|chown|chmod|/(public|dist|www|html)\b", re.IGNORECASE)
 _RESTARTS_ALWAYS: Final = ("always", "unless-stopped", "any")
 _DATABASE_PORTS: Final = frozenset((1433, 3306, 5432, 5672, 5984, 6379, 7687, 8086, 8123, 9042, 9200, 26257, 27017))
 _DATABASE_URL: Final = re.compile(r"^(jdbc:)?(postgres(ql)?|mysql2?|mariadb|mongodb|rediss?)(\+\w+)?://")
@@ -352,6 +358,26 @@ def _needing_sites(project: Project) -> set[str]:
     apps = [worker for worker in project.services_of_kind(Kind.WORKER) if sites_in_front(project, worker)]
     users = {name: project.users_of(service) for name, service in project.services.items()}
     return reachable(users, (service.name for service in (*_sites(project), *apps)))
+
+
+def may_migrate(project: Project, job: Service) -> bool:
+    """Return whether a job may change a database, so that its earlier version must not run on today's data.
+
+    A job that prepares static files has to run in a rollback. It often has the app's variables, and so its database.
+    """
+    commands = (job.definition.get(key) or () for key in ("entrypoint", "command"))
+    words = " ".join([job.name, *(each if isinstance(each, str) else " ".join(each) for each in commands)])
+    if _MIGRATION_WORD.search(words) or (not job.image.is_built and _MIGRATION_WORD.search(job.image.name)):
+        return True
+    if job.declared_kind or _ASSET_WORD.search(words):
+        return False
+    uses_data = any(other.kind is Kind.DATA for other in project.services_named(job.used_names))
+    if uses_data or _uses_database(project, job):
+        return True
+    written = [mount for mount in job.mounts if mount.holds_data and mount.source]
+    if written:  # a SQLite file may lie there
+        return not all(_ASSET_WORD.search(mount.target) for mount in written)
+    return bool(_DATABASE_WORD.search(words))
 
 
 def is_named_as_job(service: Service) -> bool:

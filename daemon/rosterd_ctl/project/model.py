@@ -77,7 +77,7 @@ class Mount:
     access: dict[str, int] = field(default_factory=dict, compare=False)
     """The `uid`, `gid` and `mode` of a secret or a config."""
     modes: dict[str, int] = field(default_factory=dict, compare=False)
-    """Of its files in the checkout, by their names in the archive."""
+    """Of its files in the checkout, by their names in the archive. That of a folder ends with a slash."""
     in_home: str = field(default="", compare=False)
     """Such as `~/data`, for a path of the host that the file writes with `${HOME}`."""
 

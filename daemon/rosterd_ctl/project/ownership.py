@@ -1,6 +1,7 @@
 """Who owns the files that travel, and who may read them. Pure.
 
-A file is closed to others only if its reader is known. A service that starts as root may read it as any user.
+A private file keeps its mode, and belongs to the user of its service. If that is root, a program that switches to
+another user cannot read it, as with plain Compose.
 """
 
 from __future__ import annotations
@@ -45,6 +46,36 @@ def stays_readable(service: Service, mount: Mount) -> bool:
     return is_private and (owned is None or any(mode & 0o004 for mode in owned.modes.values()))
 
 
+def closed_by_root(service: Service) -> set[tuple[str, str]]:
+    """Return the target and the entry of each file that only root may read, because of its mode in a checkout."""
+    closed: set[tuple[str, str]] = set()
+    for mount in service.mounts:
+        owned = ownership_of(service, mount)
+        if owned and not owned.uid and mount.target not in service.options.get("access", {}):
+            closed.update((mount.target, name) for name in owned.modes)
+    return closed
+
+
+def opened_files(released: Service, service: Service) -> list[str]:
+    """Return the paths that only root could read in one version of a service, and that all can read in the next."""
+    mounts = {mount.target: mount for mount in service.mounts}
+    digests = {mount.target: mount.digest for mount in released.mounts}
+    opened = []
+    for target, name in sorted(closed_by_root(released)):
+        mount = mounts.get(target)
+        if mount is None or mount.access:
+            continue
+        is_still_there = name in mount.modes or mount.digest == digests[target]  # a rollback has no `modes`
+        owned = ownership_of(service, mount)
+        if is_still_there and (owned is None or name not in owned.modes):
+            opened.append(path_in_container(target, name))
+    return opened
+
+
+def path_in_container(target: str, entry: str) -> str:
+    return target + entry.removeprefix(CONTENT)
+
+
 def with_owners(
     project: Project, user_of: Callable[[str], User], has_been_open: Callable[[Service, Mount], bool]
 ) -> Project:
@@ -61,23 +92,17 @@ def with_owners(
             elif mount.access and CONTENT in mount.modes:
                 owned = _declared_owner(mount, user_of(name), has_been_open=has_been_open(service, mount))
             else:
-                owned = _private_file_owner(project, service, mount, user_of)
+                owned = _private_file_owner(service, mount, user_of)
             if owned:
                 owners[mount.target] = asdict(owned)
         services[name] = service.with_options({"owners": owners}) if owners else service
     return replace(project, services=services)
 
 
-def _private_file_owner(
-    project: Project, service: Service, mount: Mount, user_of: Callable[[str], User]
-) -> Ownership | None:
-    """Return the owner of files that are private in the checkout, if one user other than root reads them."""
+def _private_file_owner(service: Service, mount: Mount, user_of: Callable[[str], User]) -> Ownership | None:
+    """Return the owner of the files and folders that are private in the checkout."""
     private = _private_files(mount)
-    if not private:
-        return None
-    uid, gid = user_of(service.name)
-    has_one_reader = all(user_of(name)[0] == uid for name in _borrowers(project, service))
-    return Ownership(uid, gid, private) if uid and has_one_reader else None
+    return Ownership(*user_of(service.name), private) if private else None
 
 
 def _seeded_file_owner(project: Project, mount: Mount, user_of: Callable[[str], User]) -> Ownership | None:
@@ -89,12 +114,14 @@ def _seeded_file_owner(project: Project, mount: Mount, user_of: Callable[[str], 
             readers.update(map(user_of, (name, *_borrowers(project, service))))
             if use.is_writable and user_of(name)[0]:
                 writers.add(user_of(name))
-    if not writers:
-        return None
     mode = mount.modes[CONTENT] & 0o755 | 0o600
+    other_users = {user for user in readers if user[0]}
+    if not writers:
+        is_private = not mode & 0o004 and len(other_users) <= 1
+        return Ownership(*min(other_users, default=(0, 0)), {CONTENT: mode}) if is_private else None
     if len({uid for uid, _ in writers}) > 1:
         mode |= 0o666
-    elif len(readers) > 1:
+    elif len(other_users) > 1:
         mode |= _READ_BY_ALL
     return Ownership(*min(writers), {CONTENT: mode})
 
@@ -106,8 +133,7 @@ def _declared_owner(mount: Mount, user: User, *, has_been_open: bool) -> Ownersh
     gid = mount.access.get("gid", own_gid)
     mode = mount.access.get("mode", mount.modes[CONTENT] & 0o755 | _READ_BY_ALL)
     if not own_uid:
-        is_reader_known = "uid" in mount.access and not has_been_open
-        return Ownership(uid, gid, {CONTENT: mode if is_reader_known else mode | _READ_BY_ALL})
+        return Ownership(uid, gid, {CONTENT: mode | _READ_BY_ALL if has_been_open else mode})
     can_read_anyway = mode & (0o040 if gid == own_gid else 0o004)
     return Ownership(uid if can_read_anyway else own_uid, gid, {CONTENT: mode | 0o400})
 

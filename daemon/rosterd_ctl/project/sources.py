@@ -173,7 +173,7 @@ class Sources:
             yield entry, b""
         elif path.is_dir():
             entry.type = tarfile.DIRTYPE
-            entry.mode = 0o755
+            entry.mode = 0o755 if path in self._data else path.stat().st_mode & 0o777 | 0o700
             yield entry, b""
             if path not in self._data:
                 for child in sorted(each for each in path.iterdir() if each.name != ".git"):
@@ -188,9 +188,9 @@ class Sources:
     def _packed(self, mount: Mount, entries: list[Entry]) -> Mount:
         """Pack the files of a mount, and return it with their digest.
 
-        Any user of the container may read them. On the host, they lie in a folder that only root can enter.
+        The archive has open modes, so that a `chmod` changes no digest. `ownership.py` closes the private files again.
         """
-        modes = {entry.name: entry.mode for entry, _ in entries if entry.isfile()}
+        modes = {name_in_modes(entry): entry.mode for entry, _ in entries if not entry.issym()}
         hashed = hashlib.sha256(f"{mount.storage} {mount.source}".encode())
         archive = io.BytesIO()
         with tarfile.open(fileobj=archive, mode="w") as tar:
@@ -206,6 +206,10 @@ class Sources:
         may_be_nginx_config = "nginx" in mount.target or mount.target.endswith((".conf", ".template", "conf.d"))
         upstreams = parse_upstreams(content for _, content in entries if may_be_nginx_config)
         return replace(mount, digest=digest, modes=modes, upstreams=frozenset(upstreams))
+
+
+def name_in_modes(entry: tarfile.TarInfo) -> str:
+    return f"{entry.name}/" if entry.isdir() else entry.name
 
 
 def _parse_access(use: Document) -> dict[str, int]:

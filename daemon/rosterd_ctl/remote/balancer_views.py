@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from rosterd_ctl.hints import rosterctl
 from rosterd_ctl.remote.balancer_advice import with_user_options
-from rosterd_ctl.remote.serving import Server, Serving
+from rosterd_ctl.remote.serving import Server, Serving, Stranger
 from rosterd_node.hosts.listing import COMPOSE, HOST, LIST_PORT, RETIRED
 from rosterd_node.shared.setting_tags import SETTING_TAGS
 from rosterd_node.shared.sites import declares, split_tag
@@ -68,7 +68,9 @@ def parse_serving(
             servers[server.id] = _united(servers.get(server.id, server), server)
             ignored_labels.update(_ignored_labels(balancer, view, member))
     reasons = {balancer: silent[balancer] for balancer in sorted(silent.keys() - left_out)}
-    return Serving(tuple(servers.values()), answering, reasons, frozenset(alive_hosts), tuple(sorted(ignored_labels)))
+    strangers = tuple(stranger for balancer in sorted(answering) for stranger in _strangers(views[balancer], project))
+    ignored = tuple(sorted(ignored_labels))
+    return Serving(tuple(servers.values()), answering, reasons, frozenset(alive_hosts), ignored, strangers)
 
 
 def hold_problem(views: Mapping[str, View], deploy: str) -> str:
@@ -95,6 +97,14 @@ def _containers(view: View, project: str) -> list[schema.Member]:
         elif RETIRED in tags or tags[HOST] not in alive_hosts:  # a shutdown stops containers, and the boot starts them
             found.setdefault(tags[CONTAINER], member)
     return list(found.values())
+
+
+def _strangers(view: View, project: str) -> Iterator[Stranger]:
+    for member in view.members:
+        tags = member["tags"]
+        owner = tags.get(COMPOSE, "").partition("/")[0]
+        if owner not in ("", project) and member["status"] != "left" and RETIRED not in tags:
+            yield Stranger(owner, tags.get(HOST, ""), {**tags, "role": member["role"] or ""})
 
 
 def _ignored_labels(balancer: str, view: View, member: schema.Member) -> Iterator[str]:

@@ -34,6 +34,15 @@ class Server:
 
 
 @dataclass(frozen=True, slots=True)
+class Stranger:
+    """A container of another project that a balancer knows."""
+
+    project: str
+    host: str
+    tags: Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
 class Serving:
     """`balancers` are those that have answered, and `silent` has the reason for each of the others."""
 
@@ -43,6 +52,7 @@ class Serving:
     alive_hosts: frozenset[str] = frozenset()
     ignored_labels: tuple[str, ...] = ()
     """A sentence for each label of a site that this rosterctl knows, and that has no effect on a balancer."""
+    strangers: tuple[Stranger, ...] = ()
 
     def urls_of(self, service: str) -> list[str]:
         servers = (server for server in self.servers if server.service == service)

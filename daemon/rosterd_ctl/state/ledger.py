@@ -6,7 +6,7 @@ The ledger may be missing or behind, since 0.5.0 does not write it.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
@@ -18,6 +18,8 @@ from rosterd_ctl.state.history import History
 from rosterd_ctl.state.history_format import parsed
 
 VERSION: Final = 1
+START_S: Final = 60.0
+"""The longest that a container counts as starting, if no balancer tells when it first serves."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +116,8 @@ class Ledger:
     restores: tuple[Restore, ...] = ()
     seen_notes: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """A digest of each note that a plan has printed, by service."""
+    served_at: dict[str, float] = field(default_factory=dict)
+    """When each container has first served, by its short id, and by its host's clock."""
 
     @property
     def last_release(self) -> int:
@@ -131,6 +135,21 @@ class Ledger:
             replicas += (Replica.of(host.name, container) for container in host.containers)
             data[host.name] = _with_data_in_use(self.data.get(host.name, {}), host)
         return replace(self, urls=self.urls | urls, replicas=tuple(replicas), data=data, restores=tuple(restores))
+
+    def with_served(self, moments: Mapping[str, float]) -> Ledger:
+        """Record when containers have first served, unless that is known. Those that are gone are forgotten."""
+        known = {replica.id for replica in (*self.replicas, *self.retired)}
+        served_at = {**moments, **self.served_at}
+        return replace(self, served_at={short_id: at for short_id, at in served_at.items() if short_id in known})
+
+    def with_starts_ended(self, release: int, hosts: Iterable[HostState]) -> Ledger:
+        """Record that the containers of a release serve, now that it ends."""
+        moments = {}
+        for host in hosts:
+            for container in host.containers:
+                if container.release == release and container.is_running:
+                    moments[container.short_id] = min(host.now, container.started_at + START_S)
+        return self.with_served(moments)
 
     def with_restore(self, restore: Restore) -> Ledger:
         others = [other for other in self.restores if (other.host, other.site) != (restore.host, restore.site)]

@@ -5,14 +5,17 @@ from __future__ import annotations
 import io
 import posixpath
 import tarfile
+from typing import Final
 
 from rosterd_ctl.errors import CtlError
 from rosterd_ctl.planning.placement import owned_path, shipped_path
 from rosterd_ctl.project.model import CONTENT, Mount, Service, Storage
 from rosterd_ctl.project.ownership import Ownership, ownership_of
-from rosterd_ctl.project.sources import SEEDED_AT
+from rosterd_ctl.project.sources import SEEDED_AT, name_in_modes
 from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.running import ROOT
+
+_OPEN: Final = Ownership(0, 0, {CONTENT: 0o644})
 
 
 def ship(host: Host, project: str, service: Service, mount: Mount, archive: bytes) -> None:
@@ -21,6 +24,8 @@ def ship(host: Host, project: str, service: Service, mount: Mount, archive: byte
     path = owned_path(project, service, mount)
     if owned is None:
         host.ship(path, archive)
+        if mount.storage is Storage.SEEDED and _is_unwritten_and_closed(host, path, _OPEN):
+            _hand_over(host, path, _OPEN)
         return
     host.ship(path, _with_ownership(archive, posixpath.basename(path), owned))
     if mount.storage is Storage.SHIPPED:
@@ -35,10 +40,10 @@ def _with_ownership(archive: bytes, name: str, owned: Ownership) -> bytes:
     with tarfile.open(fileobj=io.BytesIO(archive)) as source, tarfile.open(fileobj=changed, mode="w") as tar:
         for entry in source:
             content = source.extractfile(entry) if entry.isfile() else None
-            if entry.name in owned.modes:
+            if name_in_modes(entry) in owned.modes:
                 entry.uid = owned.uid
                 entry.gid = owned.gid
-                entry.mode = owned.modes[entry.name]
+                entry.mode = owned.modes[name_in_modes(entry)]
             entry.name = name + entry.name.removeprefix(CONTENT)
             entry.pax_headers = {}  # they would override a long name or a large uid
             tar.addfile(entry, content)
@@ -52,7 +57,7 @@ def _is_unwritten_and_closed(host: Host, path: str, owned: Ownership) -> bool:
     if not archive:
         return False
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
-        return any(entry.uid != owned.uid or owned.modes[CONTENT] & ~entry.mode for entry in tar)
+        return any(owned.uid not in (0, entry.uid) or owned.modes[CONTENT] & ~entry.mode for entry in tar)
 
 
 def _hand_over(host: Host, path: str, owned: Ownership) -> None:

@@ -8,6 +8,9 @@ from pathlib import PurePosixPath
 
 from requests import Response
 
+_FOLDER = 0x800001ED
+"""A file mode in Go."""
+
 
 def changes_response(files, of_image=()):
     folders = {str(folder) for path in files for folder in PurePosixPath(path).parents[:-1]}
@@ -21,8 +24,10 @@ def changes_response(files, of_image=()):
 def status_response(files, path):
     response = Response()
     response.status_code = 404
-    if path in files:
-        status = {"mode": 0o644, "size": 1, "mtime": datetime.fromtimestamp(files[path], UTC).isoformat()}
+    times = [files[path]] if path in files else [at for file, at in files.items() if file.rpartition("/")[0] == path]
+    if times:
+        mode = 0o644 if path in files else _FOLDER
+        status = {"mode": mode, "size": 1, "mtime": datetime.fromtimestamp(max(times), UTC).isoformat()}
         response.status_code = 200
         response.headers["X-Docker-Container-Path-Stat"] = base64.b64encode(json.dumps(status).encode())
     return response

@@ -36,6 +36,7 @@ class Behaviour(StrEnum):
     FAILS_CHECKS = "fails its checks"
     FAILS_REQUESTS = "fails requests"
     BREAKS_SITES = "breaks the sites that reach it"
+    CANNOT_START = "lacks its program"
     IGNORES_STOP = "ignores its stop signal"
 
 
@@ -335,6 +336,8 @@ class Docker:
             with contextlib.suppress(FileExistsError):
                 self.path_of(source).mkdir(parents=True)
         container.behaviour = Behaviour(container.image["Behaviours"].get(container.command, Behaviour.RUNS))
+        if container.behaviour is Behaviour.CANNOT_START:
+            raise _error(400, "executable file not found")
         if container.command in self.broken:
             container.behaviour = Behaviour.CRASHES
         container.restarts, container.is_stopped_by_hand = 0, False

@@ -92,7 +92,7 @@ class RenameSequence:
         world, services = self._world, self._world.services
         data, other_data = self._random.sample([NAMED_VOLUME, FOLDER], 2)
         world.hosts = ["web1"]
-        world.ports["db"] = (5432,)
+        world.ports |= {"db": (5432,), "backup": ()}
         world.build("backup")
         services["db"] |= {"restart": self._policy, "volumes": [data]}
         services["worker"] |= {"restart": self._policy, "volumes": [UPLOADS]}

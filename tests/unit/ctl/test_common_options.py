@@ -161,13 +161,9 @@ def test_command_that_declares_nothing_follows_no_option(rosterctl, monkeypatch)
 
 
 @pytest.mark.parametrize("command", app.commands)
-def test_empty_name_is_refused_or_the_project_is_named(rosterctl, command):
+def test_empty_name_is_refused(rosterctl, command):
     done = rosterctl(command, "-p", "")
-    if command in ("down", "restart", "exec", "run", "restore-snapshot"):
-        assert (type(done.error), done.asked.strip()) == (Refused, "")
-    else:
-        assert "-p is empty, so the project is shop" in done.errors
-        assert "/usual " in done.asked
+    assert (type(done.error), done.asked.strip()) == (Refused, "")
 
 
 @pytest.mark.parametrize(

@@ -1,13 +1,15 @@
 """Which findings stop which command, and what answers them."""
 
 import io
+import re
 from contextlib import closing
 
 import pytest
+import yaml
 
 from rosterd_ctl.checks.consent import Consent, parse_question, require_valid_keys
 from rosterd_ctl.checks.finding import Finding
-from rosterd_ctl.checks.kinds import BY_ID, Check, Command
+from rosterd_ctl.checks.kinds import BY_ID, QUESTIONS, Check, Command
 from rosterd_ctl.checks.report import Report
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.extension import parse_service_keys
@@ -66,15 +68,14 @@ def prepare(world, check):
     [
         *((check, command, (2, 2)) for check in CHANGES for command in (World.deploy, World.roll_back)),
         *(("open-port", command, (0, 0)) for command in (World.deploy, World.roll_back, World.restart)),
-        ("lost-files", World.deploy, (0, 2)),
-        ("lost-files", World.roll_back, (0, 2)),
-        ("lost-files", World.restart, (0, 2)),
+        ("lost-files", World.deploy, (2, 2)),
+        ("lost-files", World.roll_back, (2, 2)),
+        ("lost-files", World.restart, (2, 2)),
         ("lost-files", World.down, (2, 2)),
     ],
 )
 @pytest.mark.parametrize("way", ["script", "terminal", "yes"])
 def test_exit_codes(world, type_in, way, check, command, codes):
-    """These are the codes of 0.8.0, apart from the prompt for lost files."""
     in_script, after_no = codes
     prepare(world, check)
     type_in("" if way == "script" else "n")
@@ -112,7 +113,7 @@ def test_person_at_a_terminal_decides(type_in, monkeypatch, check, yes):
 
 
 @pytest.mark.parametrize("case", ["restarted", "removed", "stopped replica", "named as a log"])
-def test_files_that_0_9_has_missed_are_a_question_but_stop_no_script(world, type_in, case):
+def test_files_that_are_easy_to_miss_stop_a_person_and_a_script(world, type_in, case):
     docker, path = world.web1.docker, "/audit_logs/a" if case == "named as a log" else "/app.db"
     world.services["worker"]["scale"] = 2
     world.deploy()
@@ -129,7 +130,7 @@ def test_files_that_0_9_has_missed_are_a_question_but_stop_no_script(world, type
     elif case == "named as a log":
         world.services["worker"]["volumes"] = [UPLOADS | {"target": "/audit_logs"}]
     world.build()
-    for answer, exit_code in (("n", 2), ("", 0)):
+    for answer, exit_code in (("n", 2), ("", 2), ("y", 0)):
         type_in(answer)
         command = world.deploy(yes=False, accepted=[Check.REMOVED_SERVICE])
         assert command.exit_code == exit_code, command.output
@@ -146,7 +147,7 @@ def test_files_of_a_retired_container_are_a_question_even_with_nothing_to_do(wor
     world.build()
     world.deploy()
     world.web2.come_back()
-    for answer, exit_code in (("n", 2), ("", 0)):
+    for answer, exit_code in (("n", 2), ("", 2), ("y", 0)):
         type_in(answer)
         command = world.deploy(yes=False, accepted=[Check.VARIABLES])
         assert (command.exit_code, "lost-files" in command.ids) == (exit_code, True), command.output
@@ -216,3 +217,31 @@ def test_option_refuses_what_is_no_question(word):
     assert parse_question("variables") is Check.VARIABLES
     with pytest.raises(ValueError, match=word or "''"):
         parse_question(word)
+
+
+@pytest.mark.parametrize("command", [World.deploy, World.roll_back, World.restart])
+def test_printed_line_answers_for_good_and_keeps_the_earlier_entries(world, command):
+    world.services["web"]["x-rosterd"] = {"accept": ["open-port"]}
+    world.images["app"]["Files"] = {"/app/manage.py": ""}
+    for _ in range(2):
+        world.deploy()
+        world.build()
+        world.images["app"]["Files"] = {"/app/manage.py": ""}
+    store(world, "/app/a, b.db", "/media/a.png")
+    (line,) = re.findall(r"`(x-rosterd: .*)`", command(world, yes=False).output)
+    world.services["web"] |= yaml.safe_load(line)
+    assert world.services["web"]["x-rosterd"] == {"accept": ["open-port", "/app/a, b.db", "/media"]}
+    assert command(world, yes=False).exit_code == 0
+
+
+def test_key_takes_the_questions_about_how_a_service_is():
+    words = ["shared-data", "sqlite-wal", "unchecked-files", "old-snapshot", "shared-route", "misplaced-key"]
+    require_valid_keys({"web": words})
+    consent = Consent(Command.DEPLOY, in_file={"web": words})
+    assert all(consent.is_meant(Finding(BY_ID[word], "web", "")) for word in words)
+
+
+def test_every_question_stops_a_script():
+    for command in Command:
+        questions = [check for check in Check if check.levels[command] in QUESTIONS]
+        assert [check for check in Check if Consent(command).needs_answer(check)] == questions

@@ -1,6 +1,7 @@
 """A renamed worker or backup needs no manual step, and only a release makes two services companions."""
 
 from contextlib import closing
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -18,7 +19,7 @@ def empty(tmp_path):
     """The file has a backup of the database's volume, and a worker that shares the site's uploads."""
     with closing(World(tmp_path)) as world:
         world.hosts = ["web1"]
-        world.ports["db"] = (5432,)
+        world.ports |= {"db": (5432,), "backup": ()}
         world.build("backup")
         world.services["backup"] = {"image": "backup", "restart": "always", "volumes": [NAMED_VOLUME]}
         world.services["db"]["restart"] = "always"
@@ -136,7 +137,7 @@ def test_backup_returns_if_its_successor_is_a_worker(world):
 
 
 RELIANCES = {
-    "route": ("backup", {"labels": {"rosterd.hosts": "files.example.org"}, "x-rosterd": {"kind": "data"}}),
+    "route": ("backup", {"labels": {"rosterd.hosts": "files", "rosterd.port": "80"}, "x-rosterd": {"kind": "data"}}),
     "port": ("backup", {"image": "db"}),
     "depends_on": ("web", {"depends_on": {"backup": {"condition": "service_started"}}}),
     "url": ("web", {"environment": {"STORE": "http://backup:9000?secure=no"}}),
@@ -361,12 +362,18 @@ def test_backup_of_an_undone_release_stays_a_companion_of_a_replaced_database(em
 
 
 @pytest.mark.parametrize("mount", [NAMED_VOLUME, FOLDER])
-def test_script_is_warned_of_replicas_on_one_volume(empty, mount):
+def test_script_is_stopped_by_replicas_on_one_volume(empty, mount):
     empty.services["db"] |= {"scale": 2, "volumes": [mount]}
-    (warning,) = ends(empty.deploy(yes=False), 0).lines_of("shared-data")
+    (question,) = ends(empty.deploy(yes=False), 2, "`x-rosterd: {accept: [shared-data]}`").lines_of("shared-data")
+    assert not empty.running("db")
+    ends(empty.deploy(), 0)
     names = [container.name for container in empty.web1.docker.running("db")]
-    assert warning.startswith(f"warning: db: {' and '.join(names)} ")
-    assert ends(empty.restart("db"), 0).lines_of("shared-data") == [warning]
+    assert question.startswith(f"attention: db: {' and '.join(names)} ")
+    for command in (empty.deploy, empty.roll_back, partial(empty.restart, "db")):
+        empty.build()
+        ends(command(yes=False), 0)
+    empty.build("db")
+    ends(empty.deploy("db", yes=False), 2, "[shared-data]")
 
 
 def test_person_is_asked_about_those_replicas(empty, monkeypatch):
@@ -396,3 +403,38 @@ def test_replicas_are_warned_of_the_anonymous_volume_that_they_would_inherit(emp
 def test_replicas_that_share_no_data_or_do_so_on_purpose_get_no_warning(empty, name, keys):
     empty.services[name] |= {"scale": 2, **keys}
     assert "shared-data" not in ends(empty.deploy(), 0).ids
+
+
+def test_twin_of_a_database_is_a_question_until_both_run(world):
+    world.services["analytics"] = dict(world.services["db"])
+    ends(world.deploy(yes=False), 2, "beside db", "[shared-data]")
+    assert not world.running("analytics")
+    ends(world.deploy(), 0)
+    world.build("db")
+    for command in (world.deploy, world.roll_back, partial(world.deploy, "db"), partial(world.restart, "analytics")):
+        world.build()
+        ends(command(yes=False), 0)
+    world.web1.docker.stop("shop-analytics-1")
+    ends(world.deploy(yes=False), 2, "[shared-data]")
+    world.services["analytics"]["x-rosterd"] = {"accept": ["shared-data"]}
+    ends(world.deploy(yes=False), 0)
+
+
+@pytest.mark.parametrize("keys", [{"command": ["backup"]}, {"entrypoint": ["backup"]}, {"volumes": [FOLDER]}])
+def test_backup_from_the_image_of_a_database_and_a_second_database_are_no_twins(empty, keys):
+    scripts = UPLOADS | {"target": "/docker-entrypoint-initdb.d"}
+    empty.services["other"] = empty.services["db"] | keys
+    for name in ("db", "other"):
+        empty.services[name]["volumes"] = [*empty.services[name]["volumes"], scripts]
+    ends(empty.deploy(yes=False, is_dry_run=True), 0)
+    assert "shared-data" not in empty.command.ids
+
+
+def test_store_with_any_port_is_neither_stopped_nor_left_out(empty):
+    empty.ports["backup"] = (7700,)
+    ends(empty.deploy(), 0)
+    rename(empty, "backup", "restic")
+    empty.build()
+    ends(as_advised(empty, empty.deploy), 0)
+    ends(empty.roll_back(), 2, "[renamed-service]")
+    assert backups(empty) == {"restic": "always"}

@@ -1,7 +1,6 @@
 """Which site `maint --service` means, on simulated hosts. Their balancer calls the shop's site `shop/web`."""
 
 from contextlib import closing
-from dataclasses import replace
 from functools import partial
 
 import pytest
@@ -38,9 +37,8 @@ def maint(world):
     for site in (*SITES, *OTHER_NAMES):
         world.web1.programs["rosterd", "maint", f"--service={site}"] = partial(close, site)
 
-    def run(service, name="", **chosen):
+    def run(service, name=""):
         def switch(session):
-            session.chosen = replace(session.chosen, **chosen)
             return maintenance.switch(session, Call("maint", service, ()))
 
         closed.clear()
@@ -66,7 +64,6 @@ def test_balancers_own_name_keeps_its_meaning(world, maint):
 def test_no_other_site_is_closed(maint):
     assert maint("web", "preview") == (10, [])
     assert maint("worker") == (10, [])
-    assert maint("web", has_empty_name=True) == (2, [])
 
 
 def test_site_that_another_project_serves_too_is_refused(world, maint):

@@ -39,19 +39,20 @@ def next_worker(world):
     [
         (Storage.SHIPPED, 0o644, {}, [8], None),
         (Storage.SHIPPED, 0o600, {}, [8], (8, 0o600)),
-        (Storage.SHIPPED, 0o600, {}, [0], None),
-        (Storage.SHIPPED, 0o644, {"mode": 0o400}, [0], (0, 0o444)),
+        (Storage.SHIPPED, 0o600, {}, [0], (0, 0o600)),
+        (Storage.SHIPPED, 0o644, {"mode": 0o400}, [0], (0, 0o400)),
         (Storage.SHIPPED, 0o644, {"mode": 0o400}, [8], (8, 0o400)),
         (Storage.SHIPPED, 0o644, {"uid": 9, "mode": 0o400}, [0], (9, 0o400)),
         (Storage.SHIPPED, 0o644, {"uid": 9, "mode": 0o400}, [8], (8, 0o400)),
         (Storage.SHIPPED, 0o644, {"uid": 9, "mode": 0o440}, [8], (9, 0o440)),
         (Storage.SEEDED, 0o644, {}, [0], None),
         (Storage.SEEDED, 0o600, {}, [8], (8, 0o600)),
-        (Storage.SEEDED, 0o600, {}, [0, 8], (8, 0o644)),
+        (Storage.SEEDED, 0o600, {}, [0, 8], (8, 0o600)),
+        (Storage.SEEDED, 0o600, {}, [0], (0, 0o600)),
         (Storage.SEEDED, 0o644, {}, [8, 9], (8, 0o666)),
     ],
 )
-def test_file_is_closed_only_to_those_who_do_not_need_it(storage, mode, access, users, expected):
+def test_private_file_keeps_its_mode_and_belongs_to_its_reader(storage, mode, access, users, expected):
     mount = Mount(storage, "key", "/key", storage is Storage.SEEDED, access=access, modes={"content": mode})
     services = {str(uid): Service(str(uid), {}, Image("app", "one"), (mount,)) for uid in users}
     project = with_owners(Project("shop", services), lambda name: (int(name), int(name)), lambda *_: False)
@@ -180,3 +181,25 @@ def test_key_stays_private_when_a_colleagues_clone_has_it_open(world):
         worker = project.services["worker"]
         assert ownership_of(worker, *worker.mounts).modes == {"content": 0o600}
         world.deploy(project=project)
+
+
+def test_chmod_is_a_change_for_a_file_that_only_root_can_read(world):
+    def project():
+        return with_owners(keep_private_modes(world.project(), world.history), lambda _: (0, 0), lambda *_: False)
+
+    world.services["worker"]["volumes"] = [bind("./public", "/srv", read_only=True)]
+    folder = world.folder / "public/keys"
+    folder.mkdir(parents=True)
+    (folder / "key").write_text("private")
+    world.deploy(project=project())
+    first = world.history.current
+    folder.chmod(0o700)
+    plan = world.plan(project=project())
+    assert ([service.name for service in plan.created], plan.questions) == (["migrate", "worker"], [])
+    assert "/srv/keys/" in plan.text_of("private-file")
+    world.deploy(project=project())
+    assert world.plan(project=project()).is_empty
+
+    folder.chmod(0o755)
+    for plan in (world.plan(project=project()), world.plan(project=first, is_rollback=True)):
+        assert "/srv/keys/" in plan.text_of("lost-protection")

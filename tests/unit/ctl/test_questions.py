@@ -6,9 +6,7 @@ from contextlib import contextmanager, redirect_stderr, redirect_stdout
 
 import pytest
 
-from rosterd_ctl.checks.consent import Consent
-from rosterd_ctl.checks.kinds import Check, Command
-from rosterd_ctl.console import are_messages_in_file, confirm
+from rosterd_ctl.console import confirm
 
 
 @contextmanager
@@ -32,18 +30,3 @@ def test_question_reaches_the_terminal_while_the_output_is_in_a_file(tmp_path, m
     os.close(device)
     assert b"a loss" in shown
     assert (tmp_path / "log").read_text() == "attention: a loss\n"
-
-
-def test_pipe_may_have_a_reader_and_a_file_has_none(tmp_path):
-    reader, writer = os.pipe()
-    for output, is_file in ((writer, False), (tmp_path / "log", True), (os.devnull, True)):
-        with output_in(output):
-            assert are_messages_in_file() is is_file
-    os.close(reader)
-
-
-@pytest.mark.parametrize("command", Command)
-def test_output_in_a_file_turns_only_stored_files_and_shared_data_into_a_warning(command):
-    attended, logged = (Consent(command, has_terminal=True, is_attended=each) for each in (True, False))
-    changed = [check for check in Check if attended.needs_answer(check) and not logged.needs_answer(check)]
-    assert changed == [Check.SHARED_DATA, Check.LOST_FILES, Check.UNCHECKED_FILES]

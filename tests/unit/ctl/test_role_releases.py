@@ -112,18 +112,48 @@ def test_failed_job_keeps_its_site_from_starting(with_job):
 
 
 @pytest.mark.parametrize("is_migration", [False, True])
-def test_rollback_names_the_job_that_it_runs_again_unless_that_has_become_a_migration(with_job, is_migration):
+def test_rollback_runs_no_job_that_may_be_a_migration(with_job, is_migration):
     world = with_job
     if is_migration:
         world.services["flyway"]["x-rosterd"] = {"kind": "migration"}
     world.build()
     world.build("flyway", flyway=Behaviour.COMPLETES)
     succeed(world.deploy())
-    began_at = world.scheduler.now
-    output = succeed(world.roll_back())
-    has_run = any(each.service == "flyway" and each.started_at >= began_at for each in world.web1.docker.all())
-    assert (has_run, "[repeated-job]" in output) == (not is_migration, not is_migration)
+    started = []
+    world.web1.docker.on_start = lambda container: started.append(container.service)
+    output = succeed(world.roll_back(yes=False))
+    assert ("flyway" in started, "`rosterctl run flyway`" in output) == (False, not is_migration)
     assert world.served() == {"app1"}
+    assert world.versions[world.history().services["flyway"].image.fingerprint] == "flyway1"
+    succeed(world.roll_back(1))
+    assert "flyway" not in started
+    succeed(world.deploy())
+    assert started.count("flyway") == 1
+
+
+@pytest.mark.parametrize(
+    ("keys", "runs"),
+    [
+        ({}, True),
+        ({"command": ["job", "collectstatic"], "environment": {"URL": "postgres://db/shop"}}, True),
+        ({"volumes": [UPLOADS | {"target": "/app/static"}]}, True),
+        ({"environment": {"URL": "postgres://db/shop"}, "x-rosterd": {"kind": "worker"}}, True),
+        ({"command": ["job", "migrate && collectstatic"]}, False),
+        ({"environment": {"URL": "postgres://db/shop"}}, False),
+        ({"volumes": [UPLOADS | {"target": "/var/lib/app"}]}, False),
+    ],
+)
+def test_rollback_runs_any_other_job_again(world, keys, runs):
+    world.source.data = ["db"]
+    world.services["job"] = {"image": "app", **keys}
+    for _ in range(2):
+        version = world.build(job=Behaviour.COMPLETES)
+        succeed(world.deploy())
+    succeed(world.roll_back())
+    assert (container_of(world, "job").version != version) == runs
+    assert world.command.ids & {"repeated-job", "skipped-migration"} == {
+        "repeated-job" if runs else "skipped-migration"
+    }
 
 
 def test_job_that_no_site_depends_on_gets_the_hint_until_it_has_a_kind(world):

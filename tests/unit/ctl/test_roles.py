@@ -264,15 +264,14 @@ def test_half_a_release_is_the_first_question_unless_services_are_named(world):
     assert not world.plan("worker").questions
 
 
-def test_half_a_release_stops_no_script_of_an_older_history(world):
+def test_half_a_release_has_another_id_in_an_older_history(world):
     world.deploy()
     for service in world.history.services.values():
         del service.definition["x-rosterd"]["asks_if_behind"]
     world.rebuild()
     world.deploy()
     rebuild_all(world)
-    assert not world.plan().questions
-    assert world.plan().terminal_questions == ["unreleased-app"]
+    assert world.plan().questions == ["unreleased-app"]
 
 
 def test_changed_store_is_no_half_release(world):

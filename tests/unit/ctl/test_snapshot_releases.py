@@ -316,5 +316,5 @@ def test_a_host_that_keeps_only_the_newest_is_asked_about_after_failures(upgrade
     upgraded.web1.docker.path_of(RETENTION_IN_IMAGE).unlink()
     break_first_version(upgraded)
     assert mentions() == []
-    assert mentions() == [("warning", "1,")] * 2  # first and last
-    assert mentions() == [("attention", "2,"), ("warning", "1,"), ("warning", "1,")]
+    assert mentions() == [("attention", "1,")]
+    assert mentions() == [("attention", "1,"), ("attention", "2,")]

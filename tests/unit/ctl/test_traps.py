@@ -1,14 +1,14 @@
 """Open ports, and files outside the volumes. `tests/e2e/test_storage.py` has what needs a real engine."""
 
-import io
 from contextlib import closing
 
 import pytest
 from requests import ReadTimeout
 
-from rosterd_ctl.checks.file_search import MAX_FILES, START_S
+from rosterd_ctl.checks.file_search import MAX_UNSAMPLED
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.commands.stored_files import LIMIT_S
+from rosterd_ctl.state.ledger import START_S, Ledger
 from rosterd_node.lock.protocol import HISTORY
 from tests.simulation.releases.container_files import status_response
 from tests.simulation.releases.world import UPLOADS, Accident, World
@@ -26,9 +26,11 @@ def world(tmp_path):
 
 
 def warned(command, text):
-    """Return the services that a successful command has given a warning with this text."""
+    """Return the services for which a successful command has printed a finding with this text."""
     assert command.exit_code == 0, command.output
-    lines = [line for line in command.output.splitlines() if line.startswith("warning: ") and text in line]
+    lines = [
+        line for line in command.output.splitlines() if line.startswith(("warning: ", "attention: ")) and text in line
+    ]
     return {name for line in lines for name in line.split(": ")[1].split(", ")}
 
 
@@ -53,17 +55,14 @@ def test_port_that_docker_chooses_is_open_too(world):
     assert '"127.0.0.1::53/udp"' in world.command.output
 
 
-def test_port_of_a_database_is_open_until_its_change_is_applied(world):
+def test_port_of_a_database_that_is_meant_to_be_open_needs_no_new_container(world):
     world.services["db"]["ports"] = [port(5432)]
     world.deploy()
     world.services["db"]["ports"] = [port(5432, "0.0.0.0")]  # noqa: S104
     assert not warned(world.deploy(), OPEN)
-    del world.services["db"]["ports"]
-    assert warned(world.deploy(), OPEN) == {"db"}
-    assert not warned(world.deploy("db"), OPEN)
 
 
-def test_rollback_to_a_volume_only_warns(world):
+def test_rollback_to_a_volume_is_not_refused(world):
     world.services["web"]["volumes"] = [UPLOADS]
     world.deploy()
     del world.services["web"]["volumes"]
@@ -75,6 +74,7 @@ def test_rollback_to_a_volume_only_warns(world):
 def test_temporary_files_caches_and_logs_do_not_count(world):
     world.deploy()
     names = ("tmp/a", "client_temp/1", ".cache/a", "__pycache__/a.pyc", "logs/a", "app.log.1.gz", "app.pid")
+    names += ("sessions/a", "flask_session/a", "sess_0a1b", "templates_c/a.php")
     store(
         world,
         "/run/a",
@@ -89,7 +89,7 @@ def test_temporary_files_caches_and_logs_do_not_count(world):
 
 def test_folders_that_were_written_after_the_start_are_named(world):
     world.deploy()
-    store(world, "/static/app.js", *(f"/blog/theme/{number}.css" for number in range(50)), after_s=1)
+    store(world, "/static/app.js", *(f"/blog/theme/{number}.css" for number in range(50)), after_s=0)
     store(world, "/blog/posts.db", "/uploads2/2026/a.png", "/templates/a")
     assert not warned(world.deploy(), LOST)
     world.services["web"]["volumes"] = [UPLOADS]
@@ -98,7 +98,11 @@ def test_folders_that_were_written_after_the_start_are_named(world):
 
 
 @pytest.mark.parametrize(("stored_s", "is_named"), [(9, False), (10.25, False), (10.75, True), (10, True)])
-def test_start_ends_with_its_release_and_a_whole_second_may_lie_after_it(world, stored_s, is_named):
+def test_unrecorded_start_ends_with_its_release_and_a_whole_second_may_lie_after_it(
+    world, monkeypatch, stored_s, is_named
+):
+    monkeypatch.setattr(Ledger, "with_served", lambda ledger, _moments: ledger)  # as 0.12.0 has left it
+
     def head(url, params, **options):
         if params["path"].endswith(HISTORY):
             return status_response({HISTORY: second + 10.5}, HISTORY)
@@ -112,6 +116,29 @@ def test_start_ends_with_its_release_and_a_whole_second_may_lie_after_it(world, 
     assert ("lost-files" in world.down(is_dry_run=True).ids) == is_named
 
 
+def test_write_during_the_watch_is_stored_data(world):
+    world.deploy()
+    world.build()
+    world.deploy(watch_s=25)
+    store(world, "/static/a.css", after_s=0)
+    store(world, "/app.db", after_s=20)
+    command = world.restart(yes=False)
+    assert command.exit_code == 2
+    assert command.lines_of("lost-files")[0].endswith(": /app.db [lost-files]")
+
+
+@pytest.mark.parametrize(("path", "after_s", "exit_code"), [("/a.conf", 0, 0), ("/a.db", 0, 2), ("/a.png", 30, 2)])
+def test_files_of_a_later_start_are_only_named_unless_one_is_a_database(world, path, after_s, exit_code):
+    world.deploy()
+    world.wait(100)
+    (container,) = world.web1.docker.running("web")
+    container.started_at = world.scheduler.now
+    store(world, path, after_s=after_s)
+    command = world.restart(yes=False)
+    assert command.exit_code == exit_code
+    assert path in command.lines_of("lost-files" if exit_code else "start-files")[0]
+
+
 def test_file_beside_the_code_is_named_and_not_its_folder(world):
     world.images["app"]["Files"] = {"/app/manage.py": ""}
     world.deploy()
@@ -121,7 +148,7 @@ def test_file_beside_the_code_is_named_and_not_its_folder(world):
 
 def test_database_is_named_and_accepted_with_its_wal(world):
     world.deploy()
-    store(world, "/app.db", after_s=1)
+    store(world, "/app.db", after_s=0)
     store(world, "/app.db-wal")
     assert warned(world.restart(is_dry_run=True), ": /app.db, /app.db-wal [lost-files]") == {"web"}
     world.services["web"]["x-rosterd"] = {"accept": ["/app.db"]}
@@ -158,19 +185,18 @@ def test_slow_diff_is_awaited_only_where_it_can_stop_the_command(world):
     assert "skipped-search" in world.command.ids
 
 
-@pytest.mark.parametrize(("diff_s", "check"), [(8, "lost-files"), (60, "unchecked-files")])
-def test_rollback_at_a_terminal_searches_for_ten_seconds(world, monkeypatch, diff_s, check):
+@pytest.mark.parametrize(("diff_s", "check", "exit_code"), [(8, "lost-files", 2), (60, "skipped-search", 0)])
+def test_rollback_searches_for_ten_seconds_and_only_found_files_stop_it(world, diff_s, check, exit_code):
     for _ in range(2):
         world.build()
         world.deploy()
     store(world, "/uploads/a.png")
     slow_down_diffs(world, diff_s)
-    keyboard, began_at = io.StringIO("n\n"), world.scheduler.now
-    keyboard.isatty = lambda: True
-    monkeypatch.setattr("sys.stdin", keyboard)
+    began_at, planned = world.scheduler.now, []
+    world.on_call = lambda: "SERVICE" in world.command.output and planned.append(world.scheduler.now)
     command = world.roll_back(yes=False)
-    assert (command.exit_code, check in command.ids) == (2, True)
-    assert world.scheduler.now - began_at <= 10
+    assert (command.exit_code, check in command.ids) == (exit_code, True)
+    assert min(planned, default=world.scheduler.now) - began_at <= 10
 
 
 @pytest.mark.parametrize(("build_s", "count"), [(6, 1), (300, 2)])
@@ -193,13 +219,18 @@ def test_file_that_is_stored_during_a_long_build_is_found(world):
     assert warned(world.deploy(built=["web"], in_build=build), LOST) == {"web"}
 
 
-@pytest.mark.parametrize("cause", ["the engine hangs", "too many folders"])
-def test_search_without_an_end_is_a_question_and_holds_up_no_other_release(world, cause):
+@pytest.mark.parametrize("path", ["", "/static/7/upload.css", "/static/7/deep/app.db", "/zzz/a"])
+def test_many_files_of_the_start_stop_nothing_and_hide_no_stored_one(world, path):
     world.deploy()
-    if cause == "the engine hangs":
-        slow_down_diffs(world, 3600)
-    else:
-        store(world, *(f"/{number}/a" for number in range(MAX_FILES + 1)), after_s=1)
+    store(world, *(f"/static/{number % 100}/{number}.css" for number in range(2 * MAX_UNSAMPLED)), after_s=0)
+    store(world, *filter(None, [path]))
+    command = world.restart(yes=False)
+    assert (command.exit_code, "lost-files" in command.ids) == ((2, True) if path else (0, False)), command.output
+
+
+def test_search_without_an_end_is_a_question_and_holds_up_no_other_release(world):
+    world.deploy()
+    slow_down_diffs(world, 3600)
     world.build()
     command = world.deploy(yes=False, accepted=[Check.VARIABLES])
     assert (command.exit_code, "unchecked-files" in command.ids) == (2, True)

@@ -12,7 +12,10 @@ from rosterd_ctl.state.survey import read_host_state
 
 
 class Data(Operation):
-    """It commits itself as soon as the new container is up, since an older version may not read the data any more."""
+    """It commits itself once the new container is up. With another image, it does so before the start.
+
+    The earlier image may not read the data any more. The convergence still returns to it if no container has started.
+    """
 
     def __init__(self, trial: Trial, step: Step) -> None:
         super().__init__(trial, step)
@@ -32,7 +35,7 @@ class Data(Operation):
                 self._replace()
 
     def revert(self) -> None:
-        """Return to the old container, but only if the new one has not come up."""
+        """Return to the old container, unless the new one may have changed the data."""
         if not self.is_permanent:
             self._handover.revert(self._start_old_on)
 
@@ -63,7 +66,7 @@ class Data(Operation):
         self._fence_rivals()
         self._handover.stop_old()
         self._copy_stored_files()
-        if any(departure.is_exclusive for departure in self.step.departures):
+        if self.step.may_convert_data or any(departure.is_exclusive for departure in self.step.departures):
             self.commit()  # even a start that fails may upgrade the data, which its predecessor must then not get
         self.containers.start_new()
         self._commit_once_up()

@@ -10,6 +10,7 @@ first, and starts last.
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Sequence
 
 from rosterd_ctl.apply.listeners import wrong_listener
@@ -26,6 +27,7 @@ from rosterd_ctl.remote.hosts import Host
 from rosterd_ctl.remote.lock import Lock
 from rosterd_ctl.remote.probes import Probes
 from rosterd_ctl.remote.running import Container
+from rosterd_ctl.remote.serving import SHORT_ID
 from rosterd_ctl.remote.sockets import listens
 from rosterd_ctl.waiting import wait_until
 
@@ -105,6 +107,18 @@ class Site(Operation):
         switch.start()
         self.switch = switch
         self._trial.wait_for(lambda: switch.is_serving)
+        with ignore_failure("the end of the release then counts as the end of the start"):
+            self._record_served(switch.served_at or time.monotonic())
+
+    def _record_served(self, served_at: float) -> None:
+        """Note the end of the start. What the new containers write from then on may be a client's data."""
+        records = self._trial.records
+        moments: dict[str, float] = {}
+        for lock in records.locks:
+            if ids := [each for part in self.parts for each in part.swaps[lock].new]:
+                on_host = lock.host.engine.now() - (time.monotonic() - served_at)
+                moments |= {container_id[:SHORT_ID]: on_host for container_id in ids}
+        records.ledger = records.ledger.with_served(moments)
 
     def revert(self) -> None:
         """Return to the old containers of a site that was stopped first, and to its snapshot if that loses no write.

@@ -14,7 +14,6 @@ from typing import Final
 import click
 
 from rosterd_ctl.commands.passthrough import calls
-from rosterd_ctl.commands.project import EMPTY_NAME
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import print_message
 from rosterd_ctl.errors import Refused
@@ -92,8 +91,6 @@ def _sites_meant(session: Session, call: Call) -> list[str]:
     if any(site["name"] == call.service for site in view.status["services"]):
         return []  # the command has failed for another reason
     sites = _sites_served_by(view, f"{session.project}/{call.service}") or _released_site(session, call.service)
-    if sites and session.chosen.has_empty_name:
-        raise Refused(EMPTY_NAME)
     for site in sites:
         if _has_foreign_server(view, site, session.project):
             raise Refused(
