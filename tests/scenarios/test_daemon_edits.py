@@ -161,9 +161,9 @@ def test_status_has_the_error_of_the_newest_rejected_edit(balancer: Balancer) ->
         replace(balancer.template, text)
         balancer.until(lambda: word in balancer.daemon.status()["blueprint"]["error"], f"{word} in the status")
 
-    edit_and_wait(bogus, "bogus")
-    edit_and_wait(syntax, "Expected an expression")
-    edit_and_wait(bogus, "bogus")
+    edit_and_wait(bogus, "unknown keyword")
+    edit_and_wait(syntax, "cannot be rendered")
+    edit_and_wait(bogus, "unknown keyword")
 
 
 # --- the settings -----------------------------------------------------------------------------------------------

@@ -69,7 +69,7 @@ def test_render_accepts_typed_values_and_names_each_member_that_it_leaves_out():
         member("a", 1, weight=" 50"),
         member("b", 2, state="DRAIN"),
         member("c", 3, "Alive", port=81, **{"port.metrics": "9100/tcp", "state.owner": "ops"}),
-        member("d-surplus", 4),
+        member("d-surplus", 4, state="drain"),
         member("heavy", 5, weight="999"),
         member("gone", 6, "left"),
         member("odd", 7, "up"),

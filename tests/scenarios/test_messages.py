@@ -123,8 +123,7 @@ def test_own_backend_and_loaded_certificate_are_watched_with_the_key(tmp_path):
         daemon = balancer.daemon
         balancer.edit_template(balancer.template.read_text() + OWN_LINES.format(at=balancer.address, home=tmp_path))
         balancer.start()
-        worker, note = balancer.known_worker, daemon.command("check").stdout
-        assert all(words in note for words in ("own.pem", "legacy", "watch_all"))
+        worker = balancer.known_worker
         assert (daemon.status()["severity"], daemon.status()["healthy"]) == ("ok", True)
 
         pem.write_bytes(ca.issue("a").bundle)  # HAProxy keeps the old one

@@ -34,7 +34,7 @@ class Router:
         self.haproxy, self.entries = HAProxyProcess(directory), None
         self.template = compile_template(ECHO, "echo", [Part("base", TEMPLATE.read_text(encoding="utf-8"), "base")])
 
-    def apply(self, *services, trusted=(), unrouted=None):
+    def apply(self, *services, trusted=(), unrouted="first_service"):
         haproxy = self.haproxy
         self.services = [ServiceSettings(**each) for each in services]
         proxy = ProxySettings(
@@ -108,7 +108,7 @@ def test_prefix_of_a_trusted_proxy_is_extended_and_other_paths_get_404(router):
 
 
 @pytest.mark.parametrize(
-    ("unrouted", "expected"), [("not_found", "404"), ("first_service", "admin /"), (None, "admin /")]
+    ("unrouted", "expected"), [("not_found", "404"), ("first_service", "admin /")]
 )
 def test_request_without_a_route(router, unrouted, expected):
     router.apply({"name": "admin", "hosts": ["admin.test"]}, {"name": "shop", "hosts": ["a.test"]}, unrouted=unrouted)

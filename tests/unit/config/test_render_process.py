@@ -46,7 +46,10 @@ def test_each_request_is_answered_in_order_until_the_parent_ends() -> None:
     found = answers((good, VARIABLES, MAX_FRAME), (broken, VARIABLES, MAX_FRAME), (good, VARIABLES[:1], MAX_FRAME))
     assert found == [
         (TEXTS, [f"{PROBE}|0", f"{PROBE}|3"]),
-        (ERROR, ["broken.j2:2: 'nonsense' is undefined"]),
+        (
+            ERROR,
+            ["broken.j2:2: 'nonsense' is undefined", "broken.j2:2: this line cannot be rendered; run `rosterd check`"],
+        ),
         (TEXTS, [f"{PROBE}|0"]),
     ]
 
@@ -62,7 +65,7 @@ def test_each_request_is_answered_in_order_until_the_parent_ends() -> None:
 )
 def test_text_beyond_a_limit_is_an_error_of_the_template(source: str, max_text: int, error: str) -> None:
     """The parent gets a message and no partial text."""
-    ((kind, (message,)),) = answers((Template("t.j2", source), VARIABLES[:1], max_text))
+    ((kind, (message, _)),) = answers((Template("t.j2", source), VARIABLES[:1], max_text))
     assert kind == ERROR
     assert error.removeprefix("t.j2") in message
     assert message.startswith("t.j2")

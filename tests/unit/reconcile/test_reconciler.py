@@ -204,7 +204,7 @@ async def test_new_worker_gets_the_manual_state_of_a_server_that_a_refused_edit_
     loop.check.error = ConfigRefused("unknown keyword")
     loop.haproxy.restart()
     await loop.turns(1)
-    assert loop.rollout.error.startswith("unknown keyword")
+    assert "(unknown keyword)" in loop.rollout.error
     loop.check.error = None
     await loop.turns(2)
     assert loop.parts.manual._worker.shown == manual
@@ -274,7 +274,7 @@ async def test_refused_edit_is_rejected_and_the_last_good_one_stays_in_force(loo
     with capture_logs() as logs:
         await loop.turns(2, step_s=1.0)
     (rejected,) = [line for line in logs if line["event"] == "config.candidate_rejected"]
-    assert "unknown keyword 'bogus'" in rejected["error"]
+    assert "(unknown keyword)" in rejected["error"]
     last = loop.report().last_reload
     assert last is not None
     assert "unknown keyword 'bogus'" in last.error
@@ -365,7 +365,7 @@ async def test_candidate_that_fails_with_the_present_members_is_rejected(loop: L
     with capture_logs() as logs:
         await loop.turns(1)
     (rejected,) = [line for line in logs if line["event"] == "config.candidate_rejected"]
-    assert "'absent' is undefined" in rejected["error"]
+    assert "haproxy.cfg.j2:10: this line cannot be rendered" in rejected["error"]
     assert loop.rollout.in_force(loop.now) == loop.blueprint
     assert "'absent' is undefined" in loop.report().revision_error
 
