@@ -46,7 +46,7 @@ def test_new_balancer_drains_the_nodes_of_all_releases(tmp_path, installed):
     check_states(tmp_path, PRESENT, map(installed, COMMITS))
 
 
-@pytest.mark.parametrize("commit", sparing(COMMITS))
+@pytest.mark.parametrize("commit", sparing(since(V0_1B)))  # the first release's query names no node
 def test_balancer_of_a_release_drains_a_new_node(tmp_path, release):
     check_states(tmp_path, release, [PRESENT])
 
