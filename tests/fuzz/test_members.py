@@ -115,6 +115,7 @@ def proxy_of(haproxy: HAProxyProcess) -> ProxySettings:
         runtime_bind=None,
         runtime_socket=haproxy.runtime_socket,
         syslog_socket=None,
+        last_server_grace_s=0,  # the members' servers are the only ones
     )
 
 

@@ -44,6 +44,7 @@ class Router:
             runtime_socket=haproxy.runtime_socket,
             syslog_socket="",
             trusted_proxies=trusted,
+            last_server_grace_s=0,  # a backend without a server responds at once
             unrouted=unrouted,
         )
         text = render(self.template, "0", proxy, self.services, ())

@@ -57,6 +57,7 @@ class Balancer:
             runtime_socket=self.haproxy.runtime_socket,
             syslog_socket=self.syslog_socket,
             error_503_file=HAPROXY / "errors" / "503.http",
+            last_server_grace_s=0,  # the members' servers are the only ones
         )
         self.services: tuple[ServiceSettings, ...] = (NODES,)
 
