@@ -101,6 +101,9 @@ def test_http_requests_of_a_leaver_finish_in_each_worker(tmp_path):
         in_current["away"].close()
         balancer.until(lambda: finishing(daemon.status()) == {"web"}, "the end of a request to be seen")
 
+        balancer.add_web_agent(LongServer.start(free_address()), "web2")
+        balancer.until(lambda: daemon.server("web2", "web").get("up"), "another server")
+        balancer.wait_converged()
         mark = daemon.mark()
         balancer.add_web_agent(web.server, "web1")
         commands = daemon.wait_event("servers.changed", mark)["commands"]

@@ -108,9 +108,7 @@ def test_prefix_of_a_trusted_proxy_is_extended_and_other_paths_get_404(router):
     assert router.ask("/apiary") == "404"
 
 
-@pytest.mark.parametrize(
-    ("unrouted", "expected"), [("not_found", "404"), ("first_service", "admin /")]
-)
+@pytest.mark.parametrize(("unrouted", "expected"), [("not_found", "404"), ("first_service", "admin /")])
 def test_request_without_a_route(router, unrouted, expected):
     router.apply({"name": "admin", "hosts": ["admin.test"]}, {"name": "shop", "hosts": ["a.test"]}, unrouted=unrouted)
     assert [router.ask(host=host) for host in ("other.test", router.haproxy.address, "")] == [expected] * 3

@@ -19,6 +19,7 @@ not a difference. A change that this HAProxy cannot take at run time is a reason
 - An enabled agent check controls weight and state. It is disabled before a server is taken out, since it would undo
   that, and enabled again with the server's weight.
 - With sticky cookies a drain is maintenance, in which no check runs. The server returns as down until checks pass.
+- So does a finishing server whose member returns, unless that would leave its backend without a server.
 - In panic mode the checks of failing servers are disabled, and enabled again afterwards.
 """
 
@@ -351,8 +352,15 @@ class RuntimeStep:
         leaves_maintenance = found.state is AdminState.MAINT and state is AdminState.READY
         # No check ran in maintenance, and a roll has restarted the application meanwhile.
         ends_cookie_drain = service in context.cookies and (service, name) not in context.returning
-        needs_check = leaves_maintenance and (ends_cookie_drain or (service, name) in context.finishing)
+        needs_check = leaves_maintenance and (ends_cookie_drain or self._returns_as_down(service, name))
         self._act(SetState(service, name, state, needs_check and is_on("check", self._options(service, name))))
+
+    def _returns_as_down(self, service: str, name: str) -> bool:
+        """Return whether a finishing server has returned, and no request fails while it waits for `rise` checks."""
+        if (service, name) not in self._context.finishing:
+            return False
+        facts = self._context.facts.get(service)
+        return (facts is not None and facts.is_read_by_rule) or self._has_successor(service)
 
     def _options(self, service: str, name: str) -> Sequence[str]:
         return self._desired.contents.options.get((service, name), ()) if self._desired.contents else ()
@@ -442,7 +450,7 @@ class RuntimeStep:
         facts = self._context.facts.get(backend.service)
         if service in self._context.cookies:
             return True
-        return facts is not None and facts.leaves_by_maintenance and self._has_successor(backend)
+        return facts is not None and facts.leaves_by_maintenance and self._has_successor(service)
 
     def _is_needed_for_queue(self, backend: Backend, server: RunningServer) -> bool:
         """Return whether a leaving server is the only one that could take the requests which wait in the backend."""
@@ -453,14 +461,14 @@ class RuntimeStep:
         if self._context.deadline.has_passed(left_at, self._context.now):  # under steady load, a queue never ends
             return False
         may_have_queue = self._running.queued.get(service) != 0  # it is read only from now on
-        return may_have_queue and not self._has_successor(backend)
+        return may_have_queue and not self._has_successor(service)
 
-    def _has_successor(self, backend: Backend) -> bool:
+    def _has_successor(self, service: str) -> bool:
         """Return whether a server that stays in the backend gets requests."""
-        service = backend.service
+        lines = self._desired.lines.get(service, {})
 
         def stays(name: str) -> bool:
-            wanted = backend.by_name.get(name)
+            wanted = lines.get(name)
             return _takes_traffic(wanted) if wanted else (service, name) in self._static
 
         return any(each.serves and stays(name) for name, each in self._backends_with_static.get(service, {}).items())

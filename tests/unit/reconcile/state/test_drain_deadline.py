@@ -6,11 +6,23 @@ from ipaddress import IPv4Address
 import pytest
 
 from rosterd.members.table import EMPTY, advance
-from rosterd.model import AdminState, Backend, CutSessions, Desired, RemoveServer, Running, RunningServer, Wait
+from rosterd.model import (
+    AdminState,
+    Backend,
+    CutSessions,
+    Desired,
+    RemoveServer,
+    Running,
+    RunningServer,
+    Server,
+    SetState,
+    Wait,
+)
 from rosterd.model.plan import LAST_REQUESTS
 from rosterd.reconcile.plan.diff import PlanningContext, compare
 from rosterd.reconcile.state.drain_deadline import DrainDeadline
 from tests.support.deciding import web
+from tests.support.desired import parsed_desired
 from tests.unit.config.test_facts import revision_of
 
 KEY = "web", "web-1"
@@ -63,3 +75,17 @@ def test_finishing_server_stays_until_it_is_idle_or_at_its_limit(now, sessions, 
     context = replace(PlanningContext(now, deadline_of(), {KEY: 0.0}), finishing={KEY})
     plan = compare(Desired("digest", (Backend("web", ()),), ""), running, context)
     assert (plan.actions, plan.waits) == (actions, () if actions else (Wait(*KEY, LAST_REQUESTS),))
+
+
+@pytest.mark.parametrize(
+    ("is_other_up", "lines", "awaits_check"),
+    [(True, "", True), (False, "", False), (False, "acl few nbsrv lt 1", True)],
+)
+def test_finishing_server_returns_as_down_unless_requests_would_fail(is_other_up, lines, awaits_check):
+    other = replace(IN_MAINTENANCE, name="web-2", id=2, weight=100, state=AdminState.READY, up=is_other_up)
+    running = Running("2.6", 1, "digest", {"web": {"web-1": IN_MAINTENANCE, "web-2": other}}, {KEY: 1})
+    servers = tuple(Server(f"web-{each}", each, other.address, 80, 100, AdminState.READY) for each in (1, 2))
+    text = "backend web\n" + "".join(f"{each.line} check\n" for each in servers)
+    context = PlanningContext(facts=deadline_of(lines).revision.facts, finishing={KEY})
+    plan = compare(parsed_desired("digest", (Backend("web", servers),), text), running, context)
+    assert SetState(*KEY, AdminState.READY, awaits_check) in plan.actions
