@@ -33,6 +33,7 @@ class Request:
     ended_at: float | None = None
     reached: str = ""
     """The machine that has answered; empty if the request has failed."""
+    status: int = 0
 
 
 @dataclass
@@ -88,7 +89,7 @@ class Traffic:
             if machines <= self.sessions.keys():
                 return
             request, has_begun = Request(self.section, "", time.monotonic()), asyncio.Event()
-            task = asyncio.create_task(self._exchange(request, Client.new(), path, has_begun))
+            task = asyncio.create_task(exchange(self._listener, request, Client.new(), path, has_begun))
             await has_begun.wait()
             if request.ended_at is None:
                 self.sessions[request.reached] = Session(request, worker, task)
@@ -113,7 +114,7 @@ class Traffic:
     async def _request(self, client, lasts_s):
         request = Request(self.section, client.home, time.monotonic())
         self.running.append(request)
-        await self._exchange(request, client, str(lasts_s), asyncio.Event())
+        await exchange(self._listener, request, client, str(lasts_s), asyncio.Event())
         self.running.remove(request)
         self.requests.append(request)
         if not request.reached:
@@ -121,22 +122,24 @@ class Traffic:
         elif not (client.home and client.cookie):  # a client keeps its first cookie, but a table follows it
             client.home = request.reached
 
-    async def _exchange(self, request, client, path, has_begun):
-        writer = None
-        try:
-            with suppress(OSError, TimeoutError, asyncio.IncompleteReadError):
-                async with asyncio.timeout(ANSWER_S):
-                    reader, writer = await asyncio.open_connection(*self._listener, local_addr=(client.address, 0))
-                    writer.write(f"POST /{path} HTTP/1.1\r\nhost: test\r\ncookie: {client.cookie}\r\n\r\n".encode())
-                    lines = (await reader.readuntil(b"\r\n\r\n")).decode().split("\r\n")
-                headers = dict(line.partition(": ")[::2] for line in lines)
-                request.reached = headers.get("x-machine", "")
-                client.cookie = client.cookie or headers.get("set-cookie", "").partition(";")[0]
-                if "x-held" in headers:
-                    has_begun.set()
-                    await reader.read()
-            request.ended_at = time.monotonic()
-        finally:
-            has_begun.set()
-            if writer is not None:
-                writer.close()
+
+async def exchange(listener, request, client, path, has_begun):
+    """Send a request, and note who has answered. The event is set once a held response has begun, or at the end."""
+    writer = None
+    try:
+        with suppress(OSError, TimeoutError, asyncio.IncompleteReadError):
+            async with asyncio.timeout(ANSWER_S):
+                reader, writer = await asyncio.open_connection(*listener, local_addr=(client.address, 0))
+                writer.write(f"POST /{path} HTTP/1.1\r\nhost: test\r\ncookie: {client.cookie}\r\n\r\n".encode())
+                lines = (await reader.readuntil(b"\r\n\r\n")).decode().split("\r\n")
+            headers = dict(line.partition(": ")[::2] for line in lines)
+            request.reached = headers.get("x-machine", "")
+            client.cookie = client.cookie or headers.get("set-cookie", "").partition(";")[0]
+            if "x-held" in headers:
+                has_begun.set()
+                await reader.read()
+        request.ended_at = time.monotonic()
+    finally:
+        has_begun.set()
+        if writer is not None:
+            writer.close()

@@ -14,9 +14,11 @@ class Application:
     It runs on after a leave. Otherwise a request that reaches it would look like any failure.
     """
 
+    ports = (APP_PORT,)
+
     def __init__(self, name):
         self.name = name
-        self.address = free_address(APP_PORT, AGENT_PORT)
+        self.address = free_address(*self.ports, AGENT_PORT)
         self.agent_says = "ready"
         self._listeners = []
         self._connections = {}
@@ -28,7 +30,7 @@ class Application:
 
     async def start(self):
         if not self._listeners:
-            handlers = {APP_PORT: self._serve, AGENT_PORT: self._answer_agent_check}
+            handlers = dict.fromkeys(self.ports, self._serve) | {AGENT_PORT: self._answer_agent_check}
             self._listeners = [await asyncio.start_server(each, self.address, port) for port, each in handlers.items()]
 
     async def crash(self):
@@ -46,13 +48,18 @@ class Application:
         self._connections[asyncio.current_task()] = writer
         with suppress(OSError, asyncio.IncompleteReadError):
             if self._listeners:
-                await self._respond(reader, writer)
+                await self._respond(await self._read_path(reader), reader, writer)
         writer.close()
         del self._connections[asyncio.current_task()]
 
-    async def _respond(self, reader, writer):
-        path = (await reader.readuntil(b"\r\n\r\n")).split()[1].decode().lstrip("/")
-        head = f"HTTP/1.1 200 OK\r\nconnection: close\r\nx-machine: {self.name}\r\n"
+    async def _read_path(self, reader):
+        return (await reader.readuntil(b"\r\n\r\n")).split()[1].decode().lstrip("/")
+
+    def _name_for(self, _writer):
+        return self.name
+
+    async def _respond(self, path, reader, writer):
+        head = f"HTTP/1.1 200 OK\r\nconnection: close\r\nx-machine: {self._name_for(writer)}\r\n"
         if path.startswith("hold/") and path not in self._held:
             writer.write(f"{head}x-held: yes\r\ncontent-length: 2\r\n\r\n.".encode())
             self._held.add(path)

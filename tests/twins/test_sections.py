@@ -2,6 +2,8 @@
 
 from collections import Counter
 
+import pytest
+
 from testbed.haproxy_process import version_under_test
 from tests.twins.fleet import DRAIN_TIMEOUT_S, results_of
 from tests.twins.sections import SECTIONS
@@ -18,6 +20,7 @@ def faults_of(section, result):
         yield f"has other reloads: {result.reloads}"
 
 
+@pytest.mark.release  # CI has such sections in tests/idioms
 def test_sections_fail_no_more_writes_than_their_twins_and_reload_only_for_a_change(tmp_path):
     results = results_of(tmp_path, SECTIONS)
     assert [(each.name, fault) for each in SECTIONS for fault in faults_of(each, results[each.name])] == []
