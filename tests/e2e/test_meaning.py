@@ -248,12 +248,12 @@ def test_user_gets_its_files_and_folders(host, machine, tmp_path, monkeypatch):
 
 def test_private_files_of_a_service_that_starts_as_root_stay_closed(host, machine):
     Path("conf/keys").mkdir(0o700)
-    Path("conf/keys/key").write_text("text")
-    for file in ("conf/app.ini", "variables"):
+    for file in ("conf/keys/key", "conf/app.ini", "token"):
+        Path(file).write_text("private")
         Path(file).chmod(0o600)
     service = {
         "command": "stat -c '%n %U %a' /conf /conf/app.ini /conf/keys /written /inline",
-        "volumes": ["./conf:/conf:ro", "./variables:/written"],
+        "volumes": ["./conf:/conf:ro", "./token:/written"],
         "configs": [{"source": "inline", "mode": 0o400}],
     }
     write_project(service, configs={"inline": {"content": "text"}})
@@ -264,7 +264,7 @@ def test_private_files_of_a_service_that_starts_as_root_stay_closed(host, machin
         "/written root 600",
         "/inline root 400",
     ]
-    Path("variables").chmod(0o644)
+    Path("token").chmod(0o644)
     assert "/written root 644" in machine.docker("start", "--attach", create(host)["app"])
 
 
