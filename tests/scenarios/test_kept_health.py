@@ -165,7 +165,9 @@ class Proxy:
             runtime_socket=self.haproxy.runtime_socket,
             syslog_socket=None,
             validate_timeout_s=20,
-            last_server_grace_s=0,  # with Lua, HAProxy 2.6 does not survive a reload that cannot bind
+            # With their abstract sockets, HAProxy 2.6 does not survive a reload that cannot bind.
+            last_server_grace_s=0,
+            deploy_fallback=False,
         )
         self.source = extending()
         master = Master(HAProxySocket(self.haproxy.master_socket, deadline_s=5.0), reload_deadline_s=WITHIN_S)

@@ -277,7 +277,7 @@ async def test_refused_edit_is_rejected_and_the_last_good_one_stays_in_force(loo
     assert "(unknown keyword)" in rejected["error"]
     last = loop.report().last_reload
     assert last is not None
-    assert "unknown keyword 'bogus'" in last.error
+    assert "(unknown keyword)" in last.error
     assert loop.haproxy.config.read_text() == before
     assert loop.rollout.in_force(loop.now) == loop.blueprint
     loop.members(record("web-1"), record("web-2", "10.0.0.2"))
@@ -367,7 +367,7 @@ async def test_candidate_that_fails_with_the_present_members_is_rejected(loop: L
     (rejected,) = [line for line in logs if line["event"] == "config.candidate_rejected"]
     assert "haproxy.cfg.j2:10: this line cannot be rendered" in rejected["error"]
     assert loop.rollout.in_force(loop.now) == loop.blueprint
-    assert "'absent' is undefined" in loop.report().revision_error
+    assert loop.report().revision_error == rejected["error"]
 
 
 async def test_return_of_haproxy_ends_the_back_off(loop: Loop) -> None:
