@@ -111,3 +111,13 @@ def test_http_requests_of_a_leaver_finish_in_each_worker(tmp_path):
         balancer.until(lambda: daemon.server("web1", "web").get("up"), "its checks")
         assert in_current["web"].is_open()
         assert daemon.events("proxy.drifted") == []
+
+
+def test_writing_the_default_deadline_is_an_edit_and_so_is_removing_it(tmp_path):
+    with Balancer(tmp_path) as balancer:
+        balancer.start()
+        for changes in ({"proxy": {"drain_timeout_s": DEADLINE_S}}, {}):
+            mark = balancer.daemon.mark()
+            balancer.write_settings(changes)
+            balancer.daemon.wait_event("config.candidate_loaded", mark)
+            balancer.wait_converged()

@@ -50,7 +50,7 @@ S = TypeVar("S", bound=Section)
 _Service = Annotated[ServiceSettings, AfterValidator(with_named_rules)]
 
 
-class Settings(Section):
+class Settings(Section):  # noqa: PLW1641  pydantic adds the hash of a frozen model
     """All sections of the settings file."""
 
     serf: SerfSettings = SerfSettings()
@@ -67,6 +67,16 @@ class Settings(Section):
     services: Annotated[tuple[_Service, ...], InheritsTlsNames, FewServices] = (ServiceSettings(name="nodes"),)
     declared: Annotated[Blocks, AfterValidator(blocks_with_named_rules)] = ()
     _overrides: Overrides = PrivateAttr(Overrides())
+
+    def __eq__(self, other: object) -> bool:
+        """Writing or removing one of a few keys is an edit, even if it has its default."""
+        return isinstance(other, Settings) and super().__eq__(other) and self._written == other._written
+
+    @property
+    def _written(self) -> tuple[bool, ...]:
+        """Whether each key is written that acts by that: it cuts HTTP requests too, or claims the tag `port`."""
+        ports = ("port" in each.model_fields_set for each in self.services)
+        return "drain_timeout_s" in self.proxy.model_fields_set, *ports
 
     @property
     def samples(self) -> tuple[DeclaredService, ...]:

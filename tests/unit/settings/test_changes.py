@@ -82,3 +82,17 @@ def test_edit_shares_only_the_services_that_are_written_alike():
 def test_edit_shares_a_path_that_is_not_utf8():
     old, new = (Settings(proxy={"state_dir": "/srv/\udcff"}) for _ in range(2))
     assert sharing_unchanged(old, new).proxy is old.proxy
+
+
+@pytest.mark.parametrize(
+    ("written", "is_edit"),
+    [
+        ({"proxy": {"drain_timeout_s": 30}}, True),
+        ({"services": [{"name": "nodes", "port": 3000}]}, True),
+        ({"proxy": {"connect_timeout_s": 4}}, False),
+    ],
+)
+def test_writing_a_default_is_an_edit_only_if_the_key_acts_by_being_written(written, is_edit):
+    before, after = Settings(), Settings.model_validate(written)
+    assert before.model_dump() == after.model_dump()
+    assert (before != after) is is_edit
