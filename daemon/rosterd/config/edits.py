@@ -102,6 +102,7 @@ class Edits:
         self._files = self._files_of(text)
         self._settling = Settling({})
         self._found: ConfigRevision | SettingsError | TemplateError | None = None
+        self._last_mistake = ""
         self._is_trying = False
         self._retry_at: float | None = None
         self._hangs = False
@@ -167,10 +168,11 @@ class Edits:
             return False
         newest = self.rollout.newest
         if not isinstance(found, ConfigRevision):
-            self._refuse(found.for_log or str(found), KEPT)
+            self._refuse(found.for_log or str(found), KEPT, mistake=str(found))
             return False
         if found.broken_rules:
-            self._refuse("\n".join(map(without_quote, found.broken_rules)), USED if found == newest else KEPT)
+            error = "\n".join(map(without_quote, found.broken_rules))
+            self._refuse(error, USED if found == newest else KEPT, mistake="\n".join(found.broken_rules))
             return False
         if found in (newest, self.rollout.rejected):
             self.rollout.confirm(found)
@@ -330,8 +332,9 @@ class Edits:
             )
         self.rollout.propose(revision)
 
-    def _refuse(self, error: str, effect: str) -> None:
-        if self.rollout.error != error:
+    def _refuse(self, error: str, effect: str, mistake: str = "") -> None:
+        """`mistake` is the text with values. It is not shown, and tells two mistakes in one line apart."""
+        if (self.rollout.error, self._last_mistake) != (error, mistake):
             log.error(
                 "config.candidate_rejected",
                 error=error,
@@ -341,6 +344,7 @@ class Edits:
                 lines_removed=[],
                 effect=effect,
             )
+        self._last_mistake = mistake
         self.rollout.refuse(error)
 
     def _read_settings(self) -> Settings | SettingsError:
