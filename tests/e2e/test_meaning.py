@@ -264,6 +264,7 @@ def test_private_files_of_a_service_that_starts_as_root_stay_closed(host, machin
         "/written root 600",
         "/inline root 400",
     ]
+    empty(host.engine)
     Path("token").chmod(0o644)
     assert "/written root 644" in machine.docker("start", "--attach", create(host)["app"])
 
