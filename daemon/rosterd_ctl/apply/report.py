@@ -93,7 +93,15 @@ def _last_line(title: str, result: Result) -> str:
     names += result.setbacks.broken_sites
     if troubled := list(dict.fromkeys(names or _given_up(result))):
         line += f"{separator} {_subject(troubled, 'needs', 'need')} attention"
+    elif result.outcome is Outcome.UNDONE and (replaced := _replaced_data(result)):
+        line += f"{separator} {_subject(replaced, 'keeps', 'keep')} the new version"
     return line
+
+
+def _replaced_data(result: Result) -> list[str]:
+    return [
+        each.name for each in result.desired if each.kind is Kind.DATA and each.version is Version.NEW and each.before
+    ]
 
 
 # --- now -----------------------------------------------------------------------------------------------------------

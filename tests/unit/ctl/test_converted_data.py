@@ -50,6 +50,12 @@ def test_run_that_ends_early_leaves_the_new_image(world, end):
     assert (world.started, world.running("db")) == (["db2"], ["db2"])
 
 
+def test_cancelled_release_does_not_call_the_new_image_undone(world):
+    world.build("db")
+    world.deploy("db", accidents=[Accident(lambda: bool(world.started), world.cancel)])
+    assert world.command.last_line.endswith("is undone, but db keeps the new version")
+
+
 def test_container_that_cannot_start_gives_way(world):
     world.build("db", db=Behaviour.CANNOT_START)
     ends(world.deploy("db"), 1, "is undone")
