@@ -61,7 +61,8 @@ class Consent:
             return finding
         listed = dict.fromkeys([*self.in_file.get(finding.service, ()), *entries])
         key = f"x-rosterd: {{accept: [{', '.join(map(_as_yaml, listed))}]}}"
-        return replace(finding, remedy=f"{finding.remedy}\nTo agree for good, give the service `{key}`".lstrip())
+        purpose = "To let each release delete that" if finding.paths else "If that is safe, and to agree for good"
+        return replace(finding, remedy=f"{finding.remedy}\n{purpose}, give the service `{key}`".lstrip())
 
 
 def _as_yaml(entry: str) -> str:
