@@ -562,9 +562,13 @@ class Balancer:
         """Return the state of a server in HAProxy; None if HAProxy does not have it."""
         return self.running().backends.get(service, {}).get(name)
 
+    def running_servers(self, service: str = "nodes") -> list[RunningServer]:
+        """Return the servers that HAProxy runs, without the one behind which requests wait."""
+        return [each for each in self.running().backends.get(service, {}).values() if each.name != WAIT_SERVER]
+
     def running_names(self, service: str = "nodes") -> set[str]:
-        """Return the names of the servers that HAProxy runs, without the one behind which requests wait."""
-        return set(self.running().backends.get(service, {})) - {WAIT_SERVER}
+        """Return the names of those servers."""
+        return {each.name for each in self.running_servers(service)}
 
     def file_identity(self) -> FileIdentity:
         """Return the file's inode and time, which each write changes."""

@@ -300,7 +300,8 @@ def test_missing_client_certificate_is_rejected_before_any_server_joins(site):
     balancer = site.start({})
     tls = {"ca_file": site.ca, "certificate_file": str(site.directory / "missing.pem")}
     balancer.write_settings({"services": [{"name": "nodes", "server_tls": tls}]})
-    assert "missing.pem" in str(balancer.daemon.wait_event("config.candidate_rejected"))
+    assert "rosterd check" in str(balancer.daemon.wait_event("config.candidate_rejected"))
+    assert "missing.pem" in balancer.daemon.command("check").stderr
 
 
 @pytest.mark.parametrize("sticky", ["cookie", "source"])

@@ -43,12 +43,12 @@ def reference(tree, name):
 
 
 def rows(page):
-    """Yield the cells of each table row that begins with code or a number, and the heading above it."""
+    """Yield the cells of each table row that begins with code, linked code or a number, and the heading above it."""
     heading = ""
     for line in page.read_text(encoding="utf-8").splitlines():
         if line.startswith("#"):
             heading = line.strip("#`[] ")
-        elif re.match(r"\| [`0-9]", line):
+        elif re.match(r"\| (\[`|[`0-9])", line):
             yield heading, [cell.strip() for cell in re.split(r"(?<!\\)\|", line)[1:-1]]
 
 

@@ -27,6 +27,10 @@ def paths(value, path=""):
     return {path}
 
 
+WITHDRAWN = {"rosterd_problems [('kind', 'wrong port'), ('severity', 'warning')]"}
+"""It counted a harm that can no longer occur. The changelog names it."""
+
+
 def served(balancer):
     """Return the fields and the series that the daemon serves."""
     fields = {found for route in ("/v1/status", "/v1/members") for found in paths(balancer.daemon.get(route), route)}
@@ -141,7 +145,7 @@ def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path
             assert balancer.daemon.status()["version"] == __version__
             assert balancer.daemon.status()["reloads"] <= 1
             check_serving()
-            assert sorted(offered - served(balancer)) == []
+            assert sorted(offered - served(balancer) - WITHDRAWN) == []
             check_old_names(balancer, commit, mark, was_noted)
             check_old_commands(balancer, commit, release, nodes[0])
             if commit != V0_1:

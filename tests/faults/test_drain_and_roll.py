@@ -232,7 +232,7 @@ def test_roll_waits_for_each_slow_start(cluster: Cluster) -> None:
     rolling, ramping = cluster.spawn("roll", "--wait", "8", "--", "true"), set()
     with balancer.traffic(20):
         while rolling.poll() is None:
-            reduced = [name for name, each in balancer.running().backends["nodes"].items() if each.weight < 100]
+            reduced = [each.name for each in balancer.running_servers() if each.weight < 100]
             assert len(reduced) <= 1
             ramping.update(reduced)
             try:

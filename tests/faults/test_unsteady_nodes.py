@@ -97,5 +97,5 @@ def claim(balancer: Balancer, web: WebNode) -> WebNode:
 
 def addresses(balancer: Balancer) -> list[str]:
     """Return the addresses of HAProxy's servers, in the order of their last numbers."""
-    found = [str(server.address) for server in balancer.running().backends["nodes"].values()]
+    found = [str(server.address) for server in balancer.running_servers()]
     return sorted(found, key=lambda address: int(address.rpartition(".")[2]))

@@ -11,7 +11,7 @@ from pathlib import Path
 def count_renders():
     import jinja2  # noqa: PLC0415  the daemon itself starts without it
 
-    pipe = os.open(Path(__file__).with_name("renders"), os.O_WRONLY)
+    pipe = os.open(Path(__file__).with_name("renders"), os.O_RDWR)  # which waits for no reader
     generate = jinja2.Template.generate
 
     def counted(*arguments):

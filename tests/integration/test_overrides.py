@@ -36,7 +36,7 @@ def test_file_is_followed_and_a_mistake_in_it_is_no_outage_after_a_restart(balan
     balancer.until(lambda: "two" in kept.read_text(), "the copy")
 
     refused_by_haproxy = routing("one").replace("[proxy]", '[proxy]\nuser = "no-such-user"')
-    for mistake, reason in (("[proxy\n", str(file)), (refused_by_haproxy, "no-such-user")):
+    for mistake, reason in (("[proxy\n", str(file)), (refused_by_haproxy, "`user`")):
         assert balancer.daemon.end() == 0
         replace(file, mistake)
         mark = balancer.daemon.mark()

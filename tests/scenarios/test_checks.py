@@ -52,6 +52,9 @@ def test_failure_names_request_and_status_and_status_decides_what_passes(balance
 
 
 def test_host_of_the_check_follows_the_hosts_without_a_reload(balancer, web):
+    def last_check():
+        return balancer.get("shop.example.org", "/last-check")[1]
+
     check = {"interval_s": 0.2, "timeout_s": 30}
     configure(balancer, check=check)
     balancer.wait_served(web)
@@ -64,7 +67,7 @@ def test_host_of_the_check_follows_the_hosts_without_a_reload(balancer, web):
     ):
         balancer.write_settings({"services": [{"name": "nodes", "check": check, **service}]})
         head = f"GET / HTTP/1.1\r\nhost: {host}\r\n"
-        balancer.until(lambda head=head: balancer.get(path="/last-check")[1].startswith(head), f"a check of {host}")
+        balancer.until(lambda head=head: last_check().startswith(head), f"a check of {host}")
     assert balancer.known_worker == worker
 
 

@@ -172,9 +172,7 @@ def test_status_has_the_error_of_the_newest_rejected_edit(balancer: Balancer) ->
 def test_valid_settings_are_applied_and_their_sections_are_logged(balancer: Balancer) -> None:
     mark = balancer.daemon.mark()
     balancer.write_settings({"services": [{"name": "nodes", "weight": 33}]})
-    balancer.until(
-        lambda: {s.weight for s in balancer.running().backends["nodes"].values()} == {33}, "the weight in HAProxy"
-    )
+    balancer.until(lambda: {s.weight for s in balancer.running_servers()} == {33}, "the weight in HAProxy")
     assert balancer.daemon.wait_event("config.candidate_loaded", mark)["settings"] == ["services"]
 
 
@@ -227,9 +225,7 @@ def test_settings_that_need_a_restart_are_logged_and_all_others_are_applied(bala
     mark = balancer.daemon.mark()
     balancer.write_settings({"admin": {"listen": "127.0.0.1:1"}, "services": [{"name": "nodes", "weight": 44}]})
     assert balancer.daemon.wait_event("settings.restart_needed", mark)["keys"] == ["admin.listen"]
-    balancer.until(
-        lambda: {s.weight for s in balancer.running().backends["nodes"].values()} == {44}, "the weight in HAProxy"
-    )
+    balancer.until(lambda: {s.weight for s in balancer.running_servers()} == {44}, "the weight in HAProxy")
     assert balancer.daemon.status()["ready"] is True
 
 

@@ -119,7 +119,11 @@ def test_own_backend_and_loaded_certificate_are_watched_with_the_key(tmp_path):
     names = [f"{'h' * 60}.{number:03}.example.org" for number in range(185)]
     for more in range(40, 140, 3):
         (tmp_path / "large" / f"{more}.pem").write_bytes(ca.issue("a", also=names + ["a.b"] * more).bundle)
-    with webhook() as hook, Balancer(tmp_path, {"services": [{"name": "nodes", "may_be_empty": True}]}) as balancer:
+    unwatched = {"proxy": {"watch_all": False}, "reload": {"watch_files": False}}
+    with (
+        webhook() as hook,
+        Balancer(tmp_path, unwatched | {"services": [{"name": "nodes", "may_be_empty": True}]}) as balancer,
+    ):
         daemon = balancer.daemon
         balancer.edit_template(balancer.template.read_text() + OWN_LINES.format(at=balancer.address, home=tmp_path))
         balancer.start()

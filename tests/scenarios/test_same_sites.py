@@ -36,7 +36,7 @@ ECHO = """{% extends "rosterd:shipped" %}{% block frontend %}
     http-after-response set-header service %[be_name]
 {% endblock %}"""
 SETTINGS = {
-    "proxy": {"last_server_grace_s": 0, "unrouted": "not_found"},
+    "proxy": {"last_server_grace_s": 0, "deploy_fallback": False},  # a second HAProxy cannot bind their sockets
     "policy": {"flap_limit": 0, "hold_s": 0, "max_hold_s": 0},
     "reload": {"file_debounce_s": 0.05, "min_interval_s": 0.05},
     "services": [{"name": "nodes", "hosts": ["own.org"]}],

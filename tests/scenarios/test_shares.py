@@ -27,7 +27,7 @@ def weight(balancer: Balancer, web: WebNode) -> int:
 
 def servers_of(balancer: Balancer) -> list[RunningServer]:
     """Return the servers in HAProxy."""
-    return [*balancer.running().backends["nodes"].values()]
+    return [*balancer.running_servers()]
 
 
 def test_no_request_fails_when_the_preferred_zone_fails(tmp_path: Path) -> None:

@@ -181,7 +181,7 @@ def test_sticky_site_returns_to_the_old_version_without_a_gap(cluster):
 
 
 def test_settings_without_the_fallback_still_switch_and_roll_back(cluster):
-    [balancer], site = cluster(settings=DECLARED | {"proxy": {}}, replicas=1)
+    [balancer], site = cluster(settings=DECLARED | {"proxy": {"deploy_fallback": False}}, replicas=1)
     with visitors([balancer], ("GET /cart",)) as answers:
         run = Run(site, "bad", {"GET /cart": 500}, ["--watch=20"])
         assert run.finish() == 1

@@ -17,6 +17,7 @@ from rosterd.config.template_engine import rendered as text_by
 from rosterd.config.template_variables import SAMPLES
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Backend, Server
+from rosterd.model.running import WAIT_SERVER
 from rosterd.settings import CheckSettings, ProxySettings, ServiceSettings, TlsSettings
 from tests.fixtures.render.record import CASES, TREE, golden, rendered
 from tests.support.rendering import compile_template, render, structure_digest
@@ -84,7 +85,7 @@ class TestShipped:
         """The lines have the given order and all properties of the servers."""
         text = render(shipped, "s", PROXY, (NODES,), (Backend("nodes", tuple(servers)),))
         lines = text.partition("\nbackend nodes ")[2].partition("\nbackend ")[0].splitlines()
-        found = [line.split() for line in lines if line.startswith("    server ")]
+        found = [line.split() for line in lines if line.startswith("    server ") and WAIT_SERVER not in line]
         assert [words[1] for words in found] == [server.name for server in servers]
         for words, server in zip(found, servers, strict=True):
             host, _, port = words[2].rpartition(":")

@@ -21,9 +21,10 @@ from rosterd.model import (
 from rosterd.model.plan import LAST_REQUESTS
 from rosterd.reconcile.plan.diff import PlanningContext, compare
 from rosterd.reconcile.state.drain_deadline import DrainDeadline
+from rosterd.settings import Settings
 from tests.support.deciding import web
 from tests.support.desired import parsed_desired
-from tests.unit.config.test_facts import revision_of
+from tests.support.rendering import blueprint_of, compile_template
 
 KEY = "web", "web-1"
 IN_MAINTENANCE = RunningServer("web-1", 1, IPv4Address("10.0.0.1"), 80, 0, AdminState.MAINT, up=False, checked=True)
@@ -32,7 +33,8 @@ IN_MAINTENANCE = RunningServer("web-1", 1, IPv4Address("10.0.0.1"), 80, 0, Admin
 def deadline_of(lines="", status="left", service=None, **proxy):
     loop = "{% for server in services.web.servers %}\n{{ server.line }} check\n{% endfor %}"
     text = f"defaults\nmode http\nbackend web\n{lines}\n{loop}\n"
-    revision = revision_of(text, {"name": "web", **(service or {})}, proxy={"hard_stop_after_s": 600, **proxy})
+    keys = {"services": [{"name": "web", **(service or {})}], "proxy": {"hard_stop_after_s": 600, **proxy}}
+    revision = blueprint_of(Settings.model_validate(keys), compile_template(text, "test"))
     table, _ = advance(EMPTY, [web(1)], 0.0, served=())
     table, _ = advance(table, [web(1, status)], 1.0, served={"web-1"})
     return DrainDeadline.of(revision, table)
