@@ -18,11 +18,11 @@ A, B, C = "a.example.org", "b.example.org", "c.example.org"
 
 
 class Site(Balancer):
-    """A balancer whose service has these hosts, with certificates from `ca`."""
+    """A balancer whose service has these hosts, with certificates from `ca`, and gets all other names too."""
 
     def __init__(self, directory: Path, ca: Pebble, *hosts: str, **service: object) -> None:
         directory.mkdir()
-        super().__init__(directory, {"acme": ca.settings})
+        super().__init__(directory, {"acme": ca.settings, "proxy": {"unrouted": "first_service"}})
         self.ca, self.store = ca, directory / "acme"
         self.settings["tls"] = {"bind": f"{self.address}:{PORT}", "hsts_max_age_s": 60}
         self.settings["services"] = [{"name": "nodes", "hosts": hosts, **service}]

@@ -192,4 +192,4 @@ async def test_edit_that_ends_haproxy_is_undone_and_not_tried_again(place: Place
     assert place.log.count("config.candidate_loaded") == place.log.count("config.candidate_rejected") == 1
     status = await place.status()
     assert status["ready"] is True
-    assert "Cannot chroot(/non existent)" in str(status["blueprint"])
+    assert "Cannot chroot" in str(status["blueprint"])

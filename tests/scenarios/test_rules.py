@@ -97,7 +97,7 @@ def test_password_file_is_followed_and_never_opens_the_service(tmp_path):
 
         daemon.end()
         recording = daemon.command("record", "-").stdout
-        assert "user bob password" in daemon.log
+        assert "userlist" in daemon.log
         assert [part for part in (BCRYPT[-20:], SHA_512[-20:]) if part in daemon.log + status + recording] == []
         assert "t0ken" not in recording
 

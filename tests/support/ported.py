@@ -219,7 +219,7 @@ class Site:
         good = self.balancer.template.read_text(encoding="utf-8")
         mark = self.balancer.daemon.mark()
         self.balancer.edit_template(good.replace("defaults\n", "defaults\n    bogus keyword\n"))
-        assert "bogus" in self.balancer.daemon.wait_event("config.candidate_rejected", mark)["error"]
+        assert "from line" in self.balancer.daemon.wait_event("config.candidate_rejected", mark)["error"]
         self.balancer.edit_template(good)
         self.balancer.until(lambda: self.balancer.daemon.status()["blueprint"]["error"] == "", "the edit to be mended")
         self.settle()

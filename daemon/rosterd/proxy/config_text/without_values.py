@@ -37,6 +37,7 @@ _CAUSES: Final = (
     *("unknown keyword", "could not resolve address", "unable to find required use_backend", "stats-file", "Lua"),
     *("cannot bind", "Address already in use", "Cannot assign requested address", "failed to open"),
     *("No such file or directory", "Permission denied", "Too many open files", "Cannot allocate memory"),
+    *("Cannot chroot", "Cannot set uid", "Cannot set gid", "Cannot raise FD limit", "Cannot create pidfile"),
 )
 """What is kept of HAProxy's messages. `rosterd check` cannot repeat a failure that only a start shows."""
 
