@@ -119,10 +119,11 @@ def test_findings_about_settings(balancer, tmp_path):
     Certificate.make(certificates, "a.test", balancer.address)
     first = {"name": "a", "hosts": ["a.test"], "match": {"role": "web", "x": "1,2"}, "maintenance_file": str(page)}
     second = {"name": "b", "hosts": ["b.test"], "match": {"role": "web", "y": "1"}, "port": 81}
+    stats_bind = f"{balancer.address}:1936"
     balancer.write_settings(
         {
             "services": [first, second],
-            "proxy": {"retries": 2, "retry": "safe", "stats_bind": f"{balancer.address}:1936"},
+            "proxy": {"retries": 2, "retry": "safe", "stats_bind": stats_bind, "unrouted": "first_service"},
             "policy": {"networks": []},
             "tls": {"certificates": str(certificates), "bind": f"{balancer.address}:8443"},
             "notify": {"urls": ["ntfy://127.0.0.1:1"]},

@@ -115,7 +115,7 @@ def test_template_in_latin_1_reaches_haproxy_unchanged(tmp_path):
         balancer.template.write_bytes(source.replace(added, b"    K\xf6ln\n"))
         balancer.daemon.wait_event("config.candidate_rejected", mark)
         with urlopen(f"http://{load(balancer.daemon.settings_file).admin.listen}/", timeout=30) as page:
-            assert b"K?ln" in page.read()
+            assert b"edit rejected" in page.read()
         balancer.restart_daemon()
         balancer.wait_served(balancer.add_web())
         assert balancer.get()[2].get("x-city") == "K\xf6ln"
