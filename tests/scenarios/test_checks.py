@@ -52,22 +52,25 @@ def test_failure_names_request_and_status_and_status_decides_what_passes(balance
 
 
 def test_host_of_the_check_follows_the_hosts_without_a_reload(balancer, web):
-    def last_check():
-        return balancer.get("shop.example.org", "/last-check")[1]
+    def wait_check_of(host):
+        head = f"GET / HTTP/1.1\r\nhost: {host}\r\n"
+        balancer.until(
+            lambda: balancer.get("shop.example.org", "/last-check")[1].startswith(head), f"a check of {host}"
+        )
 
     check = {"interval_s": 0.2, "timeout_s": 30}
     configure(balancer, check=check)
     balancer.wait_served(web)
+    wait_check_of("localhost")
+    configure(balancer, check=check, hosts=["a.example.org"])  # it stops being the default service, which reloads
     worker = balancer.known_worker
     for service, host in (
-        ({}, "localhost"),
         ({"hosts": ["*.example.org", "shop.example.org"]}, "shop.example.org"),
         ({"hosts": ["*.example.org"]}, "www.example.org"),
-        ({"check": {**check, "host": "internal:8000"}}, "internal:8000"),
+        ({"hosts": ["*.example.org"], "check": {**check, "host": "internal:8000"}}, "internal:8000"),
     ):
         balancer.write_settings({"services": [{"name": "nodes", "check": check, **service}]})
-        head = f"GET / HTTP/1.1\r\nhost: {host}\r\n"
-        balancer.until(lambda head=head: last_check().startswith(head), f"a check of {host}")
+        wait_check_of(host)
     assert balancer.known_worker == worker
 
 
