@@ -3,7 +3,7 @@
 import re
 
 from rosterd.config.files import shipped_parts
-from rosterd.config.template import SHIPPED
+from rosterd.config.templates.template import SHIPPED
 
 _SOURCES = {part.name: part.source for part in shipped_parts([SHIPPED])}
 

@@ -11,7 +11,7 @@ from rosterd.certificates.keeper import write_copies
 from rosterd.config.renderer import Renders
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.samples import sample_backends
-from rosterd.config.template_variables import SAMPLES
+from rosterd.config.templates.template_variables import SAMPLES
 from rosterd.errors import ConfigRefused, ProxyBinaryError, ProxyError, TemplateError
 from rosterd.model import Server
 from rosterd.proxy.config_check import check, mirror_of

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from rosterd.certificates.acme.schedule import Schedule
 from rosterd.certificates.changes import CertificateFile
 from rosterd.config.listeners import Listeners
-from rosterd.config.service_facts import assumed_facts
+from rosterd.config.templates.service_facts import assumed_facts
 from rosterd.members.flap_damping import Penalties
 from rosterd.members.table import Table
 from rosterd.model import Action, Address, Endpoint, Member, Running, RunningServer, ServerKey

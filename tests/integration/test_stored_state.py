@@ -16,7 +16,7 @@ from structlog.testing import capture_logs
 
 from rosterd.config.good_overrides import GoodOverrides
 from rosterd.config.last_good import GoodTemplate
-from rosterd.config.template import Template
+from rosterd.config.templates.template import Template
 from rosterd.daemon.maintenance import Maintenance
 from rosterd.daemon.manual_states_file import ManualStatesFile
 from rosterd.model import AdminState, Snapshot

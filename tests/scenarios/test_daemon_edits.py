@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.config.template_rules import without_quote
+from rosterd.config.templates.template_rules import without_quote
 from testbed.balancer import Balancer, Json, replace, throughout
 from testbed.shipped import OUTLINE, SHIPPED_SOURCE
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from rosterd.config.ignored_settings import ignored_settings
-from rosterd.config.older_templates import outdated_lines
-from rosterd.config.template import Part
+from rosterd.config.templates.older_templates import outdated_lines
+from rosterd.config.templates.template import Part
 from rosterd.proxy.config_text.host_map import host_changes, hosts_in, map_of
 from rosterd.proxy.runtime_api.actions import lines_of
 from rosterd.services.routes import Router as Routes

@@ -6,14 +6,14 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from rosterd.config import template_variables as rendering
 from rosterd.config.files import with_current_shipped
 from rosterd.config.revision import ConfigRevision, trial_of
-from rosterd.config.server_loops import separated
-from rosterd.config.template import MAX_TEXT, Part, Template
-from rosterd.config.template_engine import compiled, rendered
-from rosterd.config.template_rules import rule_samples
-from rosterd.config.template_types import Variables
+from rosterd.config.templates import template_variables as rendering
+from rosterd.config.templates.server_loops import separated
+from rosterd.config.templates.template import MAX_TEXT, Part, Template
+from rosterd.config.templates.template_engine import compiled, rendered
+from rosterd.config.templates.template_rules import rule_samples
+from rosterd.config.templates.template_types import Variables
 from rosterd.members.table import Table
 from rosterd.model import Backend, Desired
 from rosterd.policy import PolicyInput

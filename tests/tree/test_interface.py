@@ -6,7 +6,7 @@ import os
 import pytest
 
 from rosterd import compat
-from rosterd.config.template_variables import SAMPLES, in_each_service
+from rosterd.config.templates.template_variables import SAMPLES, in_each_service
 from rosterd.proxy.config_text.lines import config_lines
 from rosterd.settings import Settings
 from rosterd.settings.load import variable_of

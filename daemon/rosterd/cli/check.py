@@ -24,7 +24,6 @@ from rosterd.cli.new_harms import reviewed
 from rosterd.compat import OldName
 from rosterd.config.files import load_within
 from rosterd.config.ignored_settings import ignored_settings
-from rosterd.config.older_templates import outdated_lines
 from rosterd.config.render_child import RenderChild
 from rosterd.config.renderer import Renderer
 from rosterd.config.review.binds import closed_check_port, contradicted_binds
@@ -34,7 +33,8 @@ from rosterd.config.review.sticky_clients import has_own_stickiness
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rule_files import ignored_heads
 from rosterd.config.samples import sample_backends
-from rosterd.config.template_types import Loops
+from rosterd.config.templates.older_templates import outdated_lines
+from rosterd.config.templates.template_types import Loops
 from rosterd.errors import (
     SerfError,
 )
@@ -192,7 +192,7 @@ def _of_template(revision: ConfigRevision, text: str) -> Iterator[Finding]:
     sticky = {each.name for each in sections if has_own_stickiness(each, services[each.name])}
     yield from of_sentences(Kind.IGNORED_SETTING, ignored_settings(template, revision.settings, sticky_sections=sticky))
     if template.may_ignore_lines:
-        from rosterd.config.template_engine import ignored_lines  # noqa: PLC0415  most templates need no parser here
+        from rosterd.config.templates.template_engine import ignored_lines  # noqa: PLC0415  most templates need no parser here
 
         yield from of_sentences(Kind.IGNORED_LINE, ignored_lines(template), usual_remedy="use one of these")
     outdated = outdated_lines(template, revision.without_servers.default_service)

@@ -30,9 +30,9 @@ from rosterd.config.review.sticky_clients import (
 )
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.samples import sample_backends
-from rosterd.config.service_facts import as_weighted, assumed_facts
-from rosterd.config.template_rules import place_of_line
-from rosterd.config.template_variables import SAMPLES
+from rosterd.config.templates.service_facts import as_weighted, assumed_facts
+from rosterd.config.templates.template_rules import place_of_line
+from rosterd.config.templates.template_variables import SAMPLES
 from rosterd.errors import ProxyError, TemplateError
 from rosterd.haproxy_check import master_of
 from rosterd.model import Desired

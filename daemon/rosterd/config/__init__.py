@@ -1,1 +1,1 @@
-"""Stage 5, the configuration: settings and template, from the files on disk to a text for HAProxy."""
+"""Settings and template, from the files on disk to a text for HAProxy."""

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable
 
 from rosterd.config.ignored_settings import ignored_settings
-from rosterd.config.template import Template
+from rosterd.config.templates.template import Template
 from rosterd.errors import TemplateError
 from rosterd.services.keys import Duty
 from rosterd.services.networks import Network

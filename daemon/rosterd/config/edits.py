@@ -27,8 +27,8 @@ from rosterd.config.harmful_edits import harm_of
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout
 from rosterd.config.rule_files import rule_files, with_rule_files_or_error
-from rosterd.config.template import Template
-from rosterd.config.template_rules import without_quote
+from rosterd.config.templates.template import Template
+from rosterd.config.templates.template_rules import without_quote
 from rosterd.errors import RenderFailed, SettingsError, TemplateError
 from rosterd.members.table import EMPTY, Table
 from rosterd.policy.candidates import matching_members

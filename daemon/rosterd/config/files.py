@@ -9,7 +9,7 @@ from functools import cache, partial
 from pathlib import Path
 
 from rosterd import compat
-from rosterd.config.template import MAX_SOURCE, SHIPPED_PREFIX, Part, Template, plain_includes
+from rosterd.config.templates.template import MAX_SOURCE, SHIPPED_PREFIX, Part, Template, plain_includes
 from rosterd.errors import SettingsError, TemplateError
 from rosterd.paths import SETTINGS_FILE, override_files
 from rosterd.settings import Settings, load, old_names
@@ -136,7 +136,7 @@ def _included_names(source: str, label: str) -> tuple[str, ...]:
     """Return the names of the files that a text includes; most templates need no parser for that."""
     if (names := plain_includes(source)) is not None:
         return names
-    from rosterd.config.template_engine import included_names  # noqa: PLC0415  see above
+    from rosterd.config.templates.template_engine import included_names  # noqa: PLC0415  see above
 
     return included_names(source, label)
 

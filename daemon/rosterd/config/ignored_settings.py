@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator
 
-from rosterd.config.template import SHIPPED_PREFIX, Template
+from rosterd.config.templates.template import SHIPPED_PREFIX, Template
 from rosterd.model.memo import once_for_each
 from rosterd.services.keys import Duty, InTemplate, duties, honoured
 from rosterd.services.routes import default_service

@@ -21,8 +21,8 @@ from operator import attrgetter, is_not
 
 from rosterd.config.renderer import SERVERS_PER_SERVICE, Renders
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.template_types import PLACEHOLDER, Loops, ServiceView, Variables
-from rosterd.config.template_variables import SAMPLES, with_servers
+from rosterd.config.templates.template_types import PLACEHOLDER, Loops, ServiceView, Variables
+from rosterd.config.templates.template_variables import SAMPLES, with_servers
 from rosterd.model import Backend, Desired, Options, ParsedConfig, ServerKey, ServerText
 from rosterd.model.layered import changed_keys, with_changes
 from rosterd.model.server import Backups

@@ -17,7 +17,7 @@ from rosterd.config.files import TemplateFiles, Unreadable, with_current_shipped
 from rosterd.config.renderer import Renderer
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout
-from rosterd.config.template import Part, Template
+from rosterd.config.templates.template import Part, Template
 from rosterd.errors import SettingsError, StateDirUnreadable, TemplateError
 from rosterd.settings import Settings
 from rosterd.system.files import PRIVATE, read_regular, replace_file

@@ -5,11 +5,11 @@ That shortens each start and check. The balancer's image runs it; in another ins
 
 from __future__ import annotations
 
-from rosterd.config import precompiled
 from rosterd.config.files import with_current_shipped
-from rosterd.config.server_loops import prepared
-from rosterd.config.template import SHIPPED, Template
-from rosterd.config.template_engine import shipped_version
+from rosterd.config.templates import precompiled
+from rosterd.config.templates.server_loops import prepared
+from rosterd.config.templates.template import SHIPPED, Template
+from rosterd.config.templates.template_engine import shipped_version
 
 
 def main() -> None:

@@ -31,8 +31,8 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rosterd.config.template import Template
-    from rosterd.config.template_types import Variables
+    from rosterd.config.templates.template import Template
+    from rosterd.config.templates.template_types import Variables
 
 CPU_S = 2.0
 CPU_PER_SERVICE_S = 0.001

@@ -31,9 +31,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rosterd.config.render_child import COMPILE, ERROR, EXIT_CODE, FORK, LENGTH, TEXTS, max_cpu_s, with_length
-from rosterd.config.server_loops import prepared, separated, whole
-from rosterd.config.template import Template
-from rosterd.config.template_types import Loops, ServiceView, Variables
+from rosterd.config.templates.server_loops import prepared, separated, whole
+from rosterd.config.templates.template import Template
+from rosterd.config.templates.template_types import Loops, ServiceView, Variables
 from rosterd.errors import TemplateError
 
 MAX_MEMORY = 512 * 1024 * 1024

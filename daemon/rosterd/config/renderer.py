@@ -18,9 +18,9 @@ from rosterd.config.render_child import COMPILE, ERROR, LENGTH, TEXTS, RenderChi
 from rosterd.config.revision import ConfigRevision, trial_of
 from rosterd.config.rollout import EditRollout
 from rosterd.config.route_check import check_routes
-from rosterd.config.template import MAX_FRAME, MAX_TEXT, TEXT_PER_SERVICE, Template
-from rosterd.config.template_types import Loops, Separated, Variables, pickled
-from rosterd.config.template_variables import finished
+from rosterd.config.templates.template import MAX_FRAME, MAX_TEXT, TEXT_PER_SERVICE, Template
+from rosterd.config.templates.template_types import Loops, Separated, Variables, pickled
+from rosterd.config.templates.template_variables import finished
 from rosterd.config.without_lua import fitted_to_haproxy
 from rosterd.errors import RenderFailed, TemplateError
 from rosterd.model import Backend, Desired

@@ -7,11 +7,11 @@ from dataclasses import dataclass, field, replace
 
 from rosterd.config.access_check import check_access_rules, enforces_declared_allow
 from rosterd.config.listeners import Listeners
-from rosterd.config.service_facts import after_changes, as_weighted, assumed_facts, facts_in
-from rosterd.config.template import Template
-from rosterd.config.template_rules import broken_rules, rule_samples
-from rosterd.config.template_types import Variables
-from rosterd.config.template_variables import (
+from rosterd.config.templates.service_facts import after_changes, as_weighted, assumed_facts, facts_in
+from rosterd.config.templates.template import Template
+from rosterd.config.templates.template_rules import broken_rules, rule_samples
+from rosterd.config.templates.template_types import Variables
+from rosterd.config.templates.template_variables import (
     PROBE,
     Trial,
     finished,

@@ -5,7 +5,7 @@ A template with frontends and rules of its own reaches its backends without `hos
 
 from __future__ import annotations
 
-from rosterd.config.template import Template
+from rosterd.config.templates.template import Template
 from rosterd.errors import SettingsError
 from rosterd.services.routes import missing_binds, missing_routes
 from rosterd.settings import Settings

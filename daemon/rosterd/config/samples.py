@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.template_variables import SAMPLES
+from rosterd.config.templates.template_variables import SAMPLES
 from rosterd.model import Backend, Server
 from rosterd.policy.ids import with_ids
 

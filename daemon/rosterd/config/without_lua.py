@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rosterd.config.template import Template
+from rosterd.config.templates.template import Template
 from rosterd.proxy.config_check import lacks_lua
 from rosterd.settings import Settings
 

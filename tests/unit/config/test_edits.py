@@ -16,7 +16,7 @@ from rosterd.config.edits import Edits
 from rosterd.config.files import Sources
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout
-from rosterd.config.template import Template
+from rosterd.config.templates.template import Template
 from rosterd.errors import RenderFailed
 from rosterd.settings import Settings
 from rosterd.system.settling import FileChange

@@ -8,11 +8,11 @@ import pytest
 from rosterd.config.files import Sources, shipped_parts
 from rosterd.config.last_good import GoodTemplate, first_rollout
 from rosterd.config.renderer import Renderer
-from rosterd.config.server_loops import separated
-from rosterd.config.template import MAX_TEXT, plain_includes
-from rosterd.config.template_engine import ignored_lines, included_names, rendered
-from rosterd.config.template_types import Loops
-from rosterd.config.template_variables import SAMPLES, in_each_service, variables
+from rosterd.config.templates.server_loops import separated
+from rosterd.config.templates.template import MAX_TEXT, plain_includes
+from rosterd.config.templates.template_engine import ignored_lines, included_names, rendered
+from rosterd.config.templates.template_types import Loops
+from rosterd.config.templates.template_variables import SAMPLES, in_each_service, variables
 from rosterd.errors import TemplateError
 from rosterd.settings import ProxySettings, Settings
 from rosterd.system.state_writer import StateWriters

@@ -4,7 +4,7 @@ from dataclasses import asdict
 
 import pytest
 
-from rosterd.config.service_facts import as_checked, assumed_facts
+from rosterd.config.templates.service_facts import as_checked, assumed_facts
 from rosterd.model import Backend
 from rosterd.services.liveness import only_connecting
 from rosterd.settings import Settings

@@ -11,8 +11,8 @@ from structlog.testing import capture_logs
 
 from rosterd.config.files import Sources
 from rosterd.config.last_good import GoodTemplate, read_good_template
-from rosterd.config.template import MAX_SOURCE
-from rosterd.config.template_engine import compiled
+from rosterd.config.templates.template import MAX_SOURCE
+from rosterd.config.templates.template_engine import compiled
 from rosterd.errors import SettingsError, TemplateError
 from rosterd.system.state_writer import StateWriters
 from tests.support.rendering import compile_template

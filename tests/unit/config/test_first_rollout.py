@@ -12,7 +12,7 @@ from rosterd.config.last_good import GoodTemplate, first_rollout
 from rosterd.config.renderer import Renderer
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout
-from rosterd.config.template import Template
+from rosterd.config.templates.template import Template
 from rosterd.settings import ProxySettings, Settings
 from rosterd.system.state_writer import StateWriters
 from testbed.shipped import SHIPPED_SOURCE

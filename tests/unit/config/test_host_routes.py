@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from rosterd.config.template_types import Route
-from rosterd.config.template_variables import routes, wildcard_labels
+from rosterd.config.templates.template_types import Route
+from rosterd.config.templates.template_variables import routes, wildcard_labels
 from rosterd.settings import ServiceSettings
 
 

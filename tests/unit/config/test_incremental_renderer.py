@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.renderer import Renderer
-from rosterd.config.template import Part
+from rosterd.config.templates.template import Part
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Backend, Server
 from rosterd.settings import ServiceSettings, Settings

@@ -11,7 +11,7 @@ from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.last_good import GoodTemplate, first_rollout
 from rosterd.config.renderer import Renderer
 from rosterd.config.route_check import check_routes
-from rosterd.config.template_variables import SAMPLES
+from rosterd.config.templates.template_variables import SAMPLES
 from rosterd.errors import SettingsError, TemplateError
 from rosterd.model import Backend, ServerText
 from rosterd.proxy.config_text.lines import config_lines

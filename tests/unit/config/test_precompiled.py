@@ -11,10 +11,10 @@ import pytest
 
 import rosterd
 from rosterd.config.files import with_current_shipped
-from rosterd.config.template import Template
-from rosterd.config.template_engine import rendered
-from rosterd.config.template_types import pickled
-from rosterd.config.template_variables import variables
+from rosterd.config.templates.template import Template
+from rosterd.config.templates.template_engine import rendered
+from rosterd.config.templates.template_types import pickled
+from rosterd.config.templates.template_variables import variables
 from rosterd.settings import ProxySettings, ServiceSettings
 from tests.support.rendering import extending
 
@@ -22,7 +22,7 @@ PACKAGE = Path(rosterd.__file__).parent
 
 RENDER_AS_OTHER_USER = """
 import os, pickle, sys
-from rosterd.config.server_loops import whole
+from rosterd.config.templates.server_loops import whole
 
 def name_compiled(event, arguments):
     if event == "compile" and str(arguments[1]).endswith(".j2"):
@@ -47,7 +47,7 @@ def test_only_the_users_file_is_compiled(tmp_path):
 
 @pytest.mark.parametrize("flaw", ["owned", "writable file", "writable folder", "cut", "new source", "new compiler"])
 def test_entry_is_ignored(tmp_path, monkeypatch, flaw):
-    module, writable, source = shutil.copy(PACKAGE / "config" / "precompiled.py", tmp_path), [], "source"
+    module, writable, source = shutil.copy(PACKAGE / "config" / "templates" / "precompiled.py", tmp_path), [], "source"
     monkeypatch.setattr(os, "geteuid", lambda: -1)
     monkeypatch.setattr(os, "access", lambda path, _mode: path in writable)
     runpy.run_path(module)["store"]("name", source, "code")

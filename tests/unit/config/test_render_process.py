@@ -10,9 +10,9 @@ import pytest
 from rosterd.config.render_child import ERROR, LENGTH, TEXTS
 from rosterd.config.render_process import serve
 from rosterd.config.revision import trial_of
-from rosterd.config.template import MAX_FRAME, Template
-from rosterd.config.template_types import Variables
-from rosterd.config.template_variables import PROBE
+from rosterd.config.templates.template import MAX_FRAME, Template
+from rosterd.config.templates.template_types import Variables
+from rosterd.config.templates.template_variables import PROBE
 from rosterd.settings import Settings
 
 VARIABLES = trial_of(Settings())[:2]

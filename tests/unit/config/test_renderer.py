@@ -15,9 +15,9 @@ import pytest
 from rosterd.config.render_child import RenderChild, max_cpu_s
 from rosterd.config.renderer import Renderer, combine_edit
 from rosterd.config.rollout import EditRollout
-from rosterd.config.template import MAX_FRAME, Part, Template
-from rosterd.config.template_types import Loops
-from rosterd.config.template_variables import variables
+from rosterd.config.templates.template import MAX_FRAME, Part, Template
+from rosterd.config.templates.template_types import Loops
+from rosterd.config.templates.template_variables import variables
 from rosterd.errors import RenderFailed, TemplateError
 from rosterd.policy import PolicyInput
 from rosterd.settings import ProxySettings, ServiceSettings, Settings

@@ -6,7 +6,7 @@ import pytest
 
 from rosterd.config.review.server_lines import unchecked_members
 from rosterd.config.review.stick_tables import emptied_tables
-from rosterd.config.template_variables import SAMPLES
+from rosterd.config.templates.template_variables import SAMPLES
 from rosterd.proxy.config_text.proxies import proxies_in
 from tests.support.packages import TREE
 

@@ -8,7 +8,7 @@ import pytest
 
 from rosterd.config.revision import ConfigRevision, is_of_revision, template_servers_in
 from rosterd.config.rollout import EditRollout
-from rosterd.config.template import Template
+from rosterd.config.templates.template import Template
 from rosterd.errors import TemplateError
 from rosterd.settings import ServiceSettings, Settings
 from testbed.shipped import SHIPPED_SOURCE

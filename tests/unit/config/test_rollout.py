@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout
-from rosterd.config.template import Template
+from rosterd.config.templates.template import Template
 from rosterd.settings import Settings
 from tests.support.rendering import blueprint_of, compile_template
 

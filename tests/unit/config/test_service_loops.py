@@ -7,11 +7,11 @@ import pytest
 
 from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.renderer import Renderer
-from rosterd.config.server_loops import separated, whole
-from rosterd.config.template import MAX_TEXT, Part, Template
-from rosterd.config.template_engine import rendered
-from rosterd.config.template_types import Loops
-from rosterd.config.template_variables import variables
+from rosterd.config.templates.server_loops import separated, whole
+from rosterd.config.templates.template import MAX_TEXT, Part, Template
+from rosterd.config.templates.template_engine import rendered
+from rosterd.config.templates.template_types import Loops
+from rosterd.config.templates.template_variables import variables
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Backend, Server
 from rosterd.services.table import ServiceTable

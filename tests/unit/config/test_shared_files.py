@@ -3,10 +3,10 @@
 import pytest
 
 from rosterd.config.files import with_current_shipped
-from rosterd.config.server_loops import prepared, whole
-from rosterd.config.template import MAX_TEXT, Part, Template
-from rosterd.config.template_engine import rendered
-from rosterd.config.template_variables import variables
+from rosterd.config.templates.server_loops import prepared, whole
+from rosterd.config.templates.template import MAX_TEXT, Part, Template
+from rosterd.config.templates.template_engine import rendered
+from rosterd.config.templates.template_variables import variables
 from rosterd.errors import TemplateError
 from rosterd.settings import ProxySettings, ServiceSettings
 from tests.support.rendering import extending

@@ -8,7 +8,7 @@ from rosterd.config.static.daemon_lines import needs_of_daemon, without_daemon_l
 from rosterd.config.static.folders import with_plain_paths
 from rosterd.config.static.process import process_warnings
 from rosterd.config.static.servers import servers_without_traffic, with_full_weights, with_manual_states
-from rosterd.config.template_variables import SAMPLES
+from rosterd.config.templates.template_variables import SAMPLES
 from rosterd.model import AdminState, Backend, RunningServer
 from rosterd.settings import ProxySettings, ServiceSettings
 

@@ -1,8 +1,8 @@
 import pytest
 from jinja2 import nodes
 
-from rosterd.config.template_analysis import statements_in
-from rosterd.config.template_engine import Sandbox
+from rosterd.config.templates.template_analysis import statements_in
+from rosterd.config.templates.template_engine import Sandbox
 
 INCLUDE = '{% include "part" %}'
 

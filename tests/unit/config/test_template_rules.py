@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from rosterd.config.ignored_settings import ignored_settings
-from rosterd.config.template import Part
-from rosterd.config.template_rules import broken_rules
+from rosterd.config.templates.template import Part
+from rosterd.config.templates.template_rules import broken_rules
 from rosterd.settings import ProxySettings, ServiceSettings, Settings, TlsSettings, load
 from tests.support.rendering import blueprint_of, compile_template, render, trial
 

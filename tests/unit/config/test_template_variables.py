@@ -11,10 +11,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.config import template_variables
-from rosterd.config.template import Part, Template
-from rosterd.config.template_engine import rendered as text_by
-from rosterd.config.template_variables import SAMPLES
+from rosterd.config.templates import template_variables
+from rosterd.config.templates.template import Part, Template
+from rosterd.config.templates.template_engine import rendered as text_by
+from rosterd.config.templates.template_variables import SAMPLES
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Backend, Server
 from rosterd.model.running import WAIT_SERVER

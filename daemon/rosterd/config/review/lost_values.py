@@ -9,7 +9,7 @@ from itertools import pairwise
 from rosterd.config.review.finding import Finding
 from rosterd.config.review.kinds import Kind
 from rosterd.config.review.servers import name_of
-from rosterd.config.template_variables import SAMPLES
+from rosterd.config.templates.template_variables import SAMPLES
 from rosterd.model import Server
 from rosterd.proxy.config_text.lines import ConfigLine
 from rosterd.proxy.config_text.proxies import Proxy

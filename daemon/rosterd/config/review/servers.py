@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from rosterd.config.template_variables import SAMPLES
+from rosterd.config.templates.template_variables import SAMPLES
 from rosterd.proxy.config_text.lines import ConfigLine
 from rosterd.proxy.config_text.proxies import Proxy
 from rosterd_node.shared.server_keywords import is_disabled

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.service_facts import as_checked
+from rosterd.config.templates.service_facts import as_checked
 from rosterd.errors import ProxyError
 from rosterd.model import Running, RunningServer, Server, ServerKey, Status
 from rosterd.proxy.own_check import OwnCheck

@@ -15,7 +15,7 @@ import structlog
 
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout
-from rosterd.config.template import Template
+from rosterd.config.templates.template import Template
 from rosterd.members.hosts import DELETED
 from rosterd.members.table import EMPTY, Table
 from rosterd.model import AdminState, Member, Server, ServerKey

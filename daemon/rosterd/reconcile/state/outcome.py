@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, fields, replace
 from operator import attrgetter
 
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.template_types import ProxyView, Variables
+from rosterd.config.templates.template_types import ProxyView, Variables
 from rosterd.members.table import Table
 from rosterd.model import Desired, Server, ServerKey, Status
 from rosterd.model.layered import changed_keys

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from rosterd.config.service_facts import as_checked
+from rosterd.config.templates.service_facts import as_checked
 from rosterd.model import Server, ServerKey
 from rosterd.model.backend_facts import BackendFacts
 from rosterd.proxy.own_check import OwnCheck

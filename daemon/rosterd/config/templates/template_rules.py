@@ -23,8 +23,8 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from itertools import compress, pairwise, repeat
 from typing import NamedTuple
 
-from rosterd.config.template import Template
-from rosterd.config.template_variables import WITHOUT_TLS, Trial
+from rosterd.config.templates.template import Template
+from rosterd.config.templates.template_variables import WITHOUT_TLS, Trial
 from rosterd.model import AdminState, Backend, Server
 from rosterd.model.memo import once_for_each
 from rosterd.paths import ACME_MAP

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final
 
-from rosterd.config.template import SHIPPED_PREFIX, Part, Template
+from rosterd.config.templates.template import SHIPPED_PREFIX, Part, Template
 
 _ROUTING: Final = f"{SHIPPED_PREFIX}routing"
 

@@ -16,10 +16,10 @@ from typing import Final, NamedTuple, cast
 from jinja2 import nodes, pass_context
 from jinja2.runtime import Context
 
-from rosterd.config.template import Template
-from rosterd.config.template_analysis import Dependencies, Trees, outer_files, outer_loops
-from rosterd.config.template_engine import Rewrite, Sandbox, compiled, generated
-from rosterd.config.template_types import UNPACKED, ServiceView, Variables, packed, pickled
+from rosterd.config.templates.template import Template
+from rosterd.config.templates.template_analysis import Dependencies, Trees, outer_files, outer_loops
+from rosterd.config.templates.template_engine import Rewrite, Sandbox, compiled, generated
+from rosterd.config.templates.template_types import UNPACKED, ServiceView, Variables, packed, pickled
 from rosterd.model.memo import once_for_each
 
 FILTER_PREFIX: Final = "rosterd:"

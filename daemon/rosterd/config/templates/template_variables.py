@@ -14,8 +14,8 @@ from hashlib import blake2b
 from ipaddress import IPv4Address, IPv6Address
 
 from rosterd import compat
-from rosterd.config.template import Template
-from rosterd.config.template_types import (
+from rosterd.config.templates.template import Template
+from rosterd.config.templates.template_types import (
     CheckView,
     ForwardAuthView,
     ProxyView,

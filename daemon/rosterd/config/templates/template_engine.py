@@ -29,11 +29,18 @@ from jinja2.compiler import CodeGenerator, Frame
 from jinja2.exceptions import SecurityError
 from jinja2.sandbox import SandboxedEnvironment
 
-from rosterd.config import precompiled
-from rosterd.config.older_templates import older_uses, source_to_compile
-from rosterd.config.template import MAX_TEXT, SHIPPED, SHIPPED_PREFIX, Part, Template
-from rosterd.config.template_analysis import Tree, Trees
-from rosterd.config.template_types import NAMES_IN_TEMPLATE, CheckView, ProxyView, Route, ServiceView, Variables
+from rosterd.config.templates import precompiled
+from rosterd.config.templates.older_templates import older_uses, source_to_compile
+from rosterd.config.templates.template import MAX_TEXT, SHIPPED, SHIPPED_PREFIX, Part, Template
+from rosterd.config.templates.template_analysis import Tree, Trees
+from rosterd.config.templates.template_types import (
+    NAMES_IN_TEMPLATE,
+    CheckView,
+    ProxyView,
+    Route,
+    ServiceView,
+    Variables,
+)
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Balancer, Server
 from rosterd.proxy.config_text.without_values import line_keyword, run_check

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import fields, replace
 from typing import Final, NamedTuple, TypeVar
 
-from rosterd.config.template import Template
-from rosterd.config.template_variables import SAMPLES, Trial
+from rosterd.config.templates.template import Template
+from rosterd.config.templates.template_variables import SAMPLES, Trial
 from rosterd.model.backend_facts import TCP_CHECK, BackendFacts, CheckFacts
 from rosterd.model.memo import once_for_each
 from rosterd.proxy.config_text.backend_facts import backend_facts, tracked_sections

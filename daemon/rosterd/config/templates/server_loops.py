@@ -24,9 +24,9 @@ from typing import Any, Final, NoReturn, cast
 from jinja2 import nodes, pass_context
 from jinja2.runtime import Context
 
-from rosterd.config.service_loops import FILTER_PREFIX, CachingSandbox, Rendering, digest_of, filtered
-from rosterd.config.template import Template
-from rosterd.config.template_analysis import (
+from rosterd.config.templates.service_loops import FILTER_PREFIX, CachingSandbox, Rendering, digest_of, filtered
+from rosterd.config.templates.template import Template
+from rosterd.config.templates.template_analysis import (
     Trees,
     outer_files,
     outer_files_without_servers,
@@ -34,8 +34,8 @@ from rosterd.config.template_analysis import (
     reads_position,
     statements_in,
 )
-from rosterd.config.template_engine import Rewrite, compiled, place_of, rendered
-from rosterd.config.template_types import PLACEHOLDER, Loops, Separated, ServiceView, Variables, changed
+from rosterd.config.templates.template_engine import Rewrite, compiled, place_of, rendered
+from rosterd.config.templates.template_types import PLACEHOLDER, Loops, Separated, ServiceView, Variables, changed
 from rosterd.errors import TemplateError
 from rosterd.model import Server
 
