@@ -8,7 +8,7 @@ from pathlib import Path
 
 from rosterd.certificates.changes import Copies, changes_of_copies
 from rosterd.certificates.keeper import write_copies
-from rosterd.config.renderer import Renders
+from rosterd.config.rendering.renderer import Renders
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.samples import sample_backends
 from rosterd.config.templates.template_variables import SAMPLES

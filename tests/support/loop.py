@@ -11,8 +11,8 @@ from pathlib import Path
 from rosterd.config.edits import Edits
 from rosterd.config.files import Sources, TemplateFiles
 from rosterd.config.good_overrides import GoodOverrides
-from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.last_good import GoodTemplate
+from rosterd.config.rendering.incremental_renderer import IncrementalRenderer
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout
 from rosterd.daemon.wiring import build_control

@@ -43,8 +43,8 @@ from rosterd.cli.shared_address import SharedAddress
 from rosterd.cli.swap import Swap, needing_servers, require_way_back
 from rosterd.config.good_overrides import GOOD_OVERRIDES
 from rosterd.config.last_good import GOOD_TEMPLATE
-from rosterd.config.render_child import RenderChild
-from rosterd.config.renderer import Renderer
+from rosterd.config.rendering.render_child import RenderChild
+from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.review.kinds import Kind
 from rosterd.config.revision import ConfigRevision
 from rosterd.errors import SetupRefused

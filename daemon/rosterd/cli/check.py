@@ -24,8 +24,8 @@ from rosterd.cli.new_harms import reviewed
 from rosterd.compat import OldName
 from rosterd.config.files import load_within
 from rosterd.config.ignored_settings import ignored_settings
-from rosterd.config.render_child import RenderChild
-from rosterd.config.renderer import Renderer
+from rosterd.config.rendering.render_child import RenderChild
+from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.review.binds import closed_check_port, contradicted_binds
 from rosterd.config.review.finding import Finding, fact_and_remedy, of_sentences
 from rosterd.config.review.kinds import Kind

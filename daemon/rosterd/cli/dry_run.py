@@ -32,8 +32,8 @@ from rosterd.compat import OldName
 from rosterd.config.files import Sources, load_within, template_within
 from rosterd.config.harmful_edits import harm_to_services
 from rosterd.config.last_good import check_state_dir
-from rosterd.config.render_child import RenderChild
-from rosterd.config.renderer import Renderer
+from rosterd.config.rendering.render_child import RenderChild
+from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.revision import ConfigRevision, is_of_revision
 from rosterd.config.rule_files import with_rule_files
 from rosterd.errors import (

@@ -10,7 +10,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rosterd.config.render_child import RenderChild
+from rosterd.config.rendering.render_child import RenderChild
 from rosterd.errors import KeysError, SettingsError, TemplateError
 
 if TYPE_CHECKING:

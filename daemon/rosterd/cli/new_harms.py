@@ -12,7 +12,7 @@ from rosterd.cli.check_report import Harms, Options
 from rosterd.cli.review import review
 from rosterd.config.good_overrides import first_settings
 from rosterd.config.last_good import last_good_revision, read_good_template
-from rosterd.config.renderer import Renderer
+from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.review.finding import Finding
 from rosterd.config.review.kinds import Kind
 from rosterd.config.review.server_lines import unequal_static_weights

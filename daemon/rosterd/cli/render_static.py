@@ -12,8 +12,8 @@ from pathlib import Path
 import click
 
 from rosterd.cli.dry_run import Present, present
-from rosterd.config.render_child import RenderChild
-from rosterd.config.renderer import Renderer
+from rosterd.config.rendering.render_child import RenderChild
+from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.static import Edited
 from rosterd.config.static.daemon_lines import needs_of_daemon, without_daemon_lines
 from rosterd.config.static.folders import CONFIG_FILE, copy_advice, successor, with_plain_paths

@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Address
 
-from rosterd.config.renderer import Renders
+from rosterd.config.rendering.renderer import Renders
 from rosterd.config.review.contradicted_keys import contradicted_keys, static_weights
 from rosterd.config.review.finding import Finding, fact_and_remedy
 from rosterd.config.review.host_names import fatal_names, moving_slots, needed_names

@@ -14,7 +14,7 @@ import structlog
 
 from rosterd import compat
 from rosterd.config.files import TemplateFiles, Unreadable, with_current_shipped
-from rosterd.config.renderer import Renderer
+from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout
 from rosterd.config.templates.template import Part, Template

@@ -30,7 +30,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from rosterd.config.render_child import COMPILE, ERROR, EXIT_CODE, FORK, LENGTH, TEXTS, max_cpu_s, with_length
+from rosterd.config.rendering.render_child import COMPILE, ERROR, EXIT_CODE, FORK, LENGTH, TEXTS, max_cpu_s, with_length
 from rosterd.config.templates.server_loops import prepared, separated, whole
 from rosterd.config.templates.template import Template
 from rosterd.config.templates.template_types import Loops, ServiceView, Variables

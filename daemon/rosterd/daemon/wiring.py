@@ -17,9 +17,9 @@ from rosterd.certificates.provider import CertificateProvider
 from rosterd.config.edits import Edits
 from rosterd.config.files import Sources, template_within
 from rosterd.config.good_overrides import FirstSettings, GoodOverrides
-from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.last_good import GoodTemplate, first_rollout
-from rosterd.config.renderer import Renderer, combine_edit
+from rosterd.config.rendering.incremental_renderer import IncrementalRenderer
+from rosterd.config.rendering.renderer import Renderer, combine_edit
 from rosterd.config.rule_files import with_usable_rule_files
 from rosterd.daemon.answers import ForgetAnswers, StateAnswers
 from rosterd.daemon.control import Control

@@ -9,8 +9,8 @@ from typing import Any
 
 from rosterd.config.edits import Edits
 from rosterd.config.good_overrides import GoodOverrides
-from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.last_good import GoodTemplate
+from rosterd.config.rendering.incremental_renderer import IncrementalRenderer
 from rosterd.model import ServerKey
 from rosterd.proxy.config_text.diagnostics import KnownWarnings
 from rosterd.proxy.installer import Installer

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from rosterd.config import render_child
+from rosterd.config.rendering import render_child
 from tests.support.waiting import WITHIN_S
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from rosterd.config.files import Sources, shipped_parts
 from rosterd.config.last_good import GoodTemplate, first_rollout
-from rosterd.config.renderer import Renderer
+from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.templates.server_loops import separated
 from rosterd.config.templates.template import MAX_TEXT, plain_includes
 from rosterd.config.templates.template_engine import ignored_lines, included_names, rendered

@@ -9,7 +9,7 @@ import pytest
 
 from rosterd.config.files import Sources
 from rosterd.config.last_good import GoodTemplate, first_rollout
-from rosterd.config.renderer import Renderer
+from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout
 from rosterd.config.templates.template import Template

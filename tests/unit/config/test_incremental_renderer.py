@@ -10,8 +10,8 @@ import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
-from rosterd.config.incremental_renderer import IncrementalRenderer
-from rosterd.config.renderer import Renderer
+from rosterd.config.rendering.incremental_renderer import IncrementalRenderer
+from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.templates.template import Part
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Backend, Server

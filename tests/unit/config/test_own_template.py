@@ -7,9 +7,9 @@ from ipaddress import ip_address
 import pytest
 
 from rosterd.config.files import Sources, template_within
-from rosterd.config.incremental_renderer import IncrementalRenderer
 from rosterd.config.last_good import GoodTemplate, first_rollout
-from rosterd.config.renderer import Renderer
+from rosterd.config.rendering.incremental_renderer import IncrementalRenderer
+from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.route_check import check_routes
 from rosterd.config.templates.template_variables import SAMPLES
 from rosterd.errors import SettingsError, TemplateError

@@ -7,8 +7,8 @@ import socket
 
 import pytest
 
-from rosterd.config.render_child import ERROR, LENGTH, TEXTS
 from rosterd.config.render_process import serve
+from rosterd.config.rendering.render_child import ERROR, LENGTH, TEXTS
 from rosterd.config.revision import trial_of
 from rosterd.config.templates.template import MAX_FRAME, Template
 from rosterd.config.templates.template_types import Variables

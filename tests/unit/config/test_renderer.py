@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.config.render_child import RenderChild, max_cpu_s
-from rosterd.config.renderer import Renderer, combine_edit
+from rosterd.config.rendering.render_child import RenderChild, max_cpu_s
+from rosterd.config.rendering.renderer import Renderer, combine_edit
 from rosterd.config.rollout import EditRollout
 from rosterd.config.templates.template import MAX_FRAME, Part, Template
 from rosterd.config.templates.template_types import Loops

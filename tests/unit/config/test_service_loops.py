@@ -5,8 +5,8 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from rosterd.config.incremental_renderer import IncrementalRenderer
-from rosterd.config.renderer import Renderer
+from rosterd.config.rendering.incremental_renderer import IncrementalRenderer
+from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.templates.server_loops import separated, whole
 from rosterd.config.templates.template import MAX_TEXT, Part, Template
 from rosterd.config.templates.template_engine import rendered

@@ -27,8 +27,8 @@ from rosterd.cli.apply import edit
 from rosterd.cli.check_report import Options, Report
 from rosterd.cli.swap import needing_servers
 from rosterd.config.files import load_within
-from rosterd.config.render_child import RenderChild
-from rosterd.config.renderer import Renderer
+from rosterd.config.rendering.render_child import RenderChild
+from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.review.kinds import Kind
 from rosterd.errors import EditRefused, RosterdError, SettingsError
 from rosterd.proxy.process import listening_process

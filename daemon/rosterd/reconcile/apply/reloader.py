@@ -15,7 +15,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
-from rosterd.config.incremental_renderer import IncrementalRenderer
+from rosterd.config.rendering.incremental_renderer import IncrementalRenderer
 from rosterd.errors import ReloadPostponed
 from rosterd.model import Reload
 from rosterd.proxy.config_text.diagnostics import KnownWarnings

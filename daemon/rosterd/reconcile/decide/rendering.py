@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from rosterd.config.incremental_renderer import IncrementalRenderer
+from rosterd.config.rendering.incremental_renderer import IncrementalRenderer
 from rosterd.config.revision import ConfigRevision
 from rosterd.errors import TemplateError
 from rosterd.model import Backend, Desired

@@ -19,7 +19,7 @@ from functools import partial
 from itertools import compress
 from operator import attrgetter, is_not
 
-from rosterd.config.renderer import SERVERS_PER_SERVICE, Renders
+from rosterd.config.rendering.renderer import SERVERS_PER_SERVICE, Renders
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.templates.template_types import PLACEHOLDER, Loops, ServiceView, Variables
 from rosterd.config.templates.template_variables import SAMPLES, with_servers

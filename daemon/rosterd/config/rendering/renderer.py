@@ -14,7 +14,16 @@ from collections.abc import Iterable
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from rosterd.config.render_child import COMPILE, ERROR, LENGTH, TEXTS, RenderChild, RenderFork, max_cpu_s, with_length
+from rosterd.config.rendering.render_child import (
+    COMPILE,
+    ERROR,
+    LENGTH,
+    TEXTS,
+    RenderChild,
+    RenderFork,
+    max_cpu_s,
+    with_length,
+)
 from rosterd.config.revision import ConfigRevision, trial_of
 from rosterd.config.rollout import EditRollout
 from rosterd.config.route_check import check_routes
