@@ -257,7 +257,7 @@ def _import_rosterd() -> None:
 
 def _compiled_outline() -> object:
     """Compile the template of most tests, also the fragments that it includes only under a condition."""
-    from rosterd.config.files import with_current_shipped  # noqa: PLC0415  the tests' servers need none of these
+    from rosterd.config.editing.files import with_current_shipped  # noqa: PLC0415  the tests' servers need none of these
     from rosterd.config.templates.server_loops import prepared  # noqa: PLC0415
     from rosterd.config.templates.template import SHIPPED, Template  # noqa: PLC0415
     from testbed.shipped import OUTLINE  # noqa: PLC0415

@@ -2,7 +2,7 @@
 
 import re
 
-from rosterd.config.files import shipped_parts
+from rosterd.config.editing.files import shipped_parts
 from rosterd.config.templates.template import SHIPPED
 
 _SOURCES = {part.name: part.source for part in shipped_parts([SHIPPED])}

@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from rosterd.config.last_good import FORMAT_FILE, GoodTemplate, read_good_template
+from rosterd.config.editing.last_good import FORMAT_FILE, GoodTemplate, read_good_template
 from rosterd.config.templates.template import Part, Template
 from rosterd.system.state_writer import StateWriters
 from rosterd_node.member import join_token

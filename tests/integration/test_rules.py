@@ -16,7 +16,7 @@ import pytest
 from click.testing import CliRunner
 
 from rosterd.cli.commands import app
-from rosterd.config.rule_files import MAX_PAGE_BYTES, ignored_heads
+from rosterd.config.editing.rule_files import MAX_PAGE_BYTES, ignored_heads
 from rosterd.proxy.runtime_api.refusals import SHOW_REFUSED, refusals_in
 from testbed.authority import authority
 from testbed.balancer import HAPROXY_HOME

@@ -14,8 +14,8 @@ from unittest.mock import patch
 import pytest
 from structlog.testing import capture_logs
 
-from rosterd.config.good_overrides import GoodOverrides
-from rosterd.config.last_good import GoodTemplate
+from rosterd.config.editing.good_overrides import GoodOverrides
+from rosterd.config.editing.last_good import GoodTemplate
 from rosterd.config.templates.template import Template
 from rosterd.daemon.maintenance import Maintenance
 from rosterd.daemon.manual_states_file import ManualStatesFile

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from rosterd.api.problems import OPEN_GOSSIP
-from rosterd.config.last_good import read_good_template
+from rosterd.config.editing.last_good import read_good_template
 from testbed.balancer import Balancer, WebNode, throughout
 from testbed.shipped import SHIPPED_SOURCE
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.config.last_good import GOOD_TEMPLATE
+from rosterd.config.editing.last_good import GOOD_TEMPLATE
 from testbed.balancer import Balancer, replace
 from tests.support.hanging import ENVIRON, hanging
 from tests.support.rendering import command_line, rendering_processes

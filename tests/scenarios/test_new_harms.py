@@ -2,7 +2,7 @@
 
 import pytest
 
-from rosterd.config.last_good import GOOD_TEMPLATE
+from rosterd.config.editing.last_good import GOOD_TEMPLATE
 from rosterd_node.shared.setups import BY_ROSTERCTL
 from testbed.balancer import PROGRAM, Balancer
 from tests.support.own_file import HEAD, backend, findings_in

@@ -8,10 +8,10 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from rosterd.config.edits import Edits
-from rosterd.config.files import Sources, TemplateFiles
-from rosterd.config.good_overrides import GoodOverrides
-from rosterd.config.last_good import GoodTemplate
+from rosterd.config.editing.edits import Edits
+from rosterd.config.editing.files import Sources, TemplateFiles
+from rosterd.config.editing.good_overrides import GoodOverrides
+from rosterd.config.editing.last_good import GoodTemplate
 from rosterd.config.rendering.incremental_renderer import IncrementalRenderer
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout

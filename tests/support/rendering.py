@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from rosterd.config.files import with_current_shipped
+from rosterd.config.editing.files import with_current_shipped
 from rosterd.config.revision import ConfigRevision, trial_of
 from rosterd.config.templates import template_variables as rendering
 from rosterd.config.templates.server_loops import separated

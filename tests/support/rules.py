@@ -8,7 +8,7 @@ import time
 from dataclasses import dataclass
 from email.message import Message
 
-from rosterd.config.rule_files import with_rule_files
+from rosterd.config.editing.rule_files import with_rule_files
 from rosterd.proxy.config_text.host_map import map_of
 from rosterd.settings import Settings
 from testbed.haproxy_process import HAProxyProcess

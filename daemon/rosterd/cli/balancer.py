@@ -41,8 +41,8 @@ from rosterd.cli.dry_run import revision_of
 from rosterd.cli.first_settings import Choices, ask, assignments, edited, require_choices
 from rosterd.cli.shared_address import SharedAddress
 from rosterd.cli.swap import Swap, needing_servers, require_way_back
-from rosterd.config.good_overrides import GOOD_OVERRIDES
-from rosterd.config.last_good import GOOD_TEMPLATE
+from rosterd.config.editing.good_overrides import GOOD_OVERRIDES
+from rosterd.config.editing.last_good import GOOD_TEMPLATE
 from rosterd.config.rendering.render_child import RenderChild
 from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.review.kinds import Kind

@@ -22,7 +22,8 @@ from rosterd.cli.check_report import USUAL, Options, Report, check_accepted
 from rosterd.cli.dry_run import check_against_daemon, revision_of
 from rosterd.cli.new_harms import reviewed
 from rosterd.compat import OldName
-from rosterd.config.files import load_within
+from rosterd.config.editing.files import load_within
+from rosterd.config.editing.rule_files import ignored_heads
 from rosterd.config.ignored_settings import ignored_settings
 from rosterd.config.rendering.render_child import RenderChild
 from rosterd.config.rendering.renderer import Renderer
@@ -31,7 +32,6 @@ from rosterd.config.review.finding import Finding, fact_and_remedy, of_sentences
 from rosterd.config.review.kinds import Kind
 from rosterd.config.review.sticky_clients import has_own_stickiness
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.rule_files import ignored_heads
 from rosterd.config.samples import sample_backends
 from rosterd.config.templates.older_templates import outdated_lines
 from rosterd.config.templates.template_types import Loops

@@ -29,13 +29,13 @@ from rosterd.certificates.automatic import name_in
 from rosterd.certificates.changes import Copies, CopyChange, changes_of_haproxy, file_of
 from rosterd.certificates.keeper import loaded_certificates, read_copies
 from rosterd.compat import OldName
-from rosterd.config.files import Sources, load_within, template_within
-from rosterd.config.harmful_edits import harm_to_services
-from rosterd.config.last_good import check_state_dir
+from rosterd.config.editing.files import Sources, load_within, template_within
+from rosterd.config.editing.harmful_edits import harm_to_services
+from rosterd.config.editing.last_good import check_state_dir
+from rosterd.config.editing.rule_files import with_rule_files
 from rosterd.config.rendering.render_child import RenderChild
 from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.revision import ConfigRevision, is_of_revision
-from rosterd.config.rule_files import with_rule_files
 from rosterd.errors import (
     ConfigFileError,
     ConfigRefused,

@@ -26,7 +26,7 @@ def render_child(
     `prepare` starts further work that needs only the settings.
     """
     with closing(RenderChild()) as child:
-        from rosterd.config.files import Sources, load_within, template_within
+        from rosterd.config.editing.files import Sources, load_within, template_within
 
         with suppress(SettingsError, TemplateError):
             settings = load_within(settings_file)

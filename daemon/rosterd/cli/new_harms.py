@@ -10,14 +10,14 @@ from typing import Final
 
 from rosterd.cli.check_report import Harms, Options
 from rosterd.cli.review import review
-from rosterd.config.good_overrides import first_settings
-from rosterd.config.last_good import last_good_revision, read_good_template
+from rosterd.config.editing.good_overrides import first_settings
+from rosterd.config.editing.last_good import last_good_revision, read_good_template
+from rosterd.config.editing.rule_files import with_rule_files
 from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.review.finding import Finding
 from rosterd.config.review.kinds import Kind
 from rosterd.config.review.server_lines import unequal_static_weights
 from rosterd.config.revision import ConfigRevision
-from rosterd.config.rule_files import with_rule_files
 from rosterd.errors import SettingsError, TemplateError
 from rosterd.settings import Settings
 from rosterd.system.file_reader import FilesHang, read_within

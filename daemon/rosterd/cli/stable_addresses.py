@@ -6,7 +6,7 @@ import os
 import sys
 from pathlib import Path
 
-from rosterd.config.good_overrides import first_settings
+from rosterd.config.editing.good_overrides import first_settings
 from rosterd.paths import SETTINGS_FILE, SETTINGS_VARIABLE
 
 if __name__ == "__main__":

@@ -5,7 +5,7 @@ That shortens each start and check. The balancer's image runs it; in another ins
 
 from __future__ import annotations
 
-from rosterd.config.files import with_current_shipped
+from rosterd.config.editing.files import with_current_shipped
 from rosterd.config.templates import precompiled
 from rosterd.config.templates.server_loops import prepared
 from rosterd.config.templates.template import SHIPPED, Template

@@ -10,7 +10,7 @@ from functools import partial
 from rosterd import __version__
 from rosterd.certificates.other_certificates import OtherCertificates
 from rosterd.certificates.provider import CertificateProvider
-from rosterd.config.edits import Edits
+from rosterd.config.editing.edits import Edits
 from rosterd.daemon.disk_watch import DiskWatch
 from rosterd.daemon.handover_watch import HandoverWatch
 from rosterd.daemon.keepalived_watch import KeepalivedWatch

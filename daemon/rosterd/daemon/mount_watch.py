@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from rosterd.config.edits import Edits
+from rosterd.config.editing.edits import Edits
 from rosterd.proxy.referenced_files.tracker import FileTracker
 from rosterd.system import mounts
 from rosterd.system.event_loop import pause

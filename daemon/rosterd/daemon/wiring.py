@@ -14,13 +14,13 @@ from rosterd.certificates.admission import Admission, without_https
 from rosterd.certificates.keeper import CertificateKeeper
 from rosterd.certificates.other_certificates import OtherCertificates
 from rosterd.certificates.provider import CertificateProvider
-from rosterd.config.edits import Edits
-from rosterd.config.files import Sources, template_within
-from rosterd.config.good_overrides import FirstSettings, GoodOverrides
-from rosterd.config.last_good import GoodTemplate, first_rollout
+from rosterd.config.editing.edits import Edits
+from rosterd.config.editing.files import Sources, template_within
+from rosterd.config.editing.good_overrides import FirstSettings, GoodOverrides
+from rosterd.config.editing.last_good import GoodTemplate, first_rollout
+from rosterd.config.editing.rule_files import with_usable_rule_files
 from rosterd.config.rendering.incremental_renderer import IncrementalRenderer
 from rosterd.config.rendering.renderer import Renderer, combine_edit
-from rosterd.config.rule_files import with_usable_rule_files
 from rosterd.daemon.answers import ForgetAnswers, StateAnswers
 from rosterd.daemon.control import Control
 from rosterd.daemon.disk_watch import DiskWatch

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from rosterd.config.edits import Edits
-from rosterd.config.good_overrides import GoodOverrides
-from rosterd.config.last_good import GoodTemplate
+from rosterd.config.editing.edits import Edits
+from rosterd.config.editing.good_overrides import GoodOverrides
+from rosterd.config.editing.last_good import GoodTemplate
 from rosterd.config.rendering.incremental_renderer import IncrementalRenderer
 from rosterd.model import ServerKey
 from rosterd.proxy.config_text.diagnostics import KnownWarnings

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 import structlog
 
-from rosterd.config.edits import Edits
+from rosterd.config.editing.edits import Edits
 from rosterd.config.rollout import EditRollout
 from rosterd.reconcile.apply.stage import ApplyStage
 from rosterd.reconcile.decide.stage import DecideStage

@@ -119,7 +119,7 @@ class Settings(Section):  # noqa: PLW1641  pydantic adds the hash of a frozen mo
         if not isinstance(given, Mapping) or not given.get("declared") or "services" in given:
             return validate(given)
         settings = validate({**given, "services": ()})
-        settings.model_fields_set.discard("services")  # for `config/harmful_edits`
+        settings.model_fields_set.discard("services")  # for `config/editing/harmful_edits`
         return settings
 
     @model_validator(mode="after")

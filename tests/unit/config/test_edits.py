@@ -12,8 +12,8 @@ import pytest
 from structlog.testing import capture_logs
 from structlog.typing import EventDict
 
-from rosterd.config.edits import Edits
-from rosterd.config.files import Sources
+from rosterd.config.editing.edits import Edits
+from rosterd.config.editing.files import Sources
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout
 from rosterd.config.templates.template import Template

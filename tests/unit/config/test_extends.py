@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from rosterd.config.files import Sources, shipped_parts
-from rosterd.config.last_good import GoodTemplate, first_rollout
+from rosterd.config.editing.files import Sources, shipped_parts
+from rosterd.config.editing.last_good import GoodTemplate, first_rollout
 from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.templates.server_loops import separated
 from rosterd.config.templates.template import MAX_TEXT, plain_includes

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from rosterd.config.files import Sources
-from rosterd.config.last_good import GoodTemplate, read_good_template
+from rosterd.config.editing.files import Sources
+from rosterd.config.editing.last_good import GoodTemplate, read_good_template
 from rosterd.config.templates.template import MAX_SOURCE
 from rosterd.config.templates.template_engine import compiled
 from rosterd.errors import SettingsError, TemplateError

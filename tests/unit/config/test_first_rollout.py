@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.config.files import Sources
-from rosterd.config.last_good import GoodTemplate, first_rollout
+from rosterd.config.editing.files import Sources
+from rosterd.config.editing.last_good import GoodTemplate, first_rollout
 from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout

@@ -1,6 +1,6 @@
 import pytest
 
-from rosterd.config.harmful_edits import harm_of
+from rosterd.config.editing.harmful_edits import harm_of
 from rosterd.reconcile.decide.catalog import declared_once
 from rosterd.settings import Settings
 from testbed.members import record, table_of

@@ -6,8 +6,8 @@ from ipaddress import ip_address
 
 import pytest
 
-from rosterd.config.files import Sources, template_within
-from rosterd.config.last_good import GoodTemplate, first_rollout
+from rosterd.config.editing.files import Sources, template_within
+from rosterd.config.editing.last_good import GoodTemplate, first_rollout
 from rosterd.config.rendering.incremental_renderer import IncrementalRenderer
 from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.route_check import check_routes

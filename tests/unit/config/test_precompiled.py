@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import rosterd
-from rosterd.config.files import with_current_shipped
+from rosterd.config.editing.files import with_current_shipped
 from rosterd.config.templates.template import Template
 from rosterd.config.templates.template_engine import rendered
 from rosterd.config.templates.template_types import pickled

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rosterd.config.files import with_current_shipped
+from rosterd.config.editing.files import with_current_shipped
 from rosterd.config.templates.server_loops import prepared, whole
 from rosterd.config.templates.template import MAX_TEXT, Part, Template
 from rosterd.config.templates.template_engine import rendered

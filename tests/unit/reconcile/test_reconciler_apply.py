@@ -11,7 +11,7 @@ import pytest
 from structlog.testing import capture_logs
 from structlog.typing import EventDict
 
-from rosterd.config.last_good import read_good_template
+from rosterd.config.editing.last_good import read_good_template
 from rosterd.errors import TemplateError
 from rosterd.model import AdminState, Reload, Runtime
 from rosterd.reconcile.observe.silence import GONE_AFTER_S, UNRESPONSIVE_AFTER_S

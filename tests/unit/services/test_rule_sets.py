@@ -4,7 +4,7 @@ from itertools import permutations
 import pytest
 from pydantic import ValidationError
 
-from rosterd.config.rule_files import rule_files, with_rule_files
+from rosterd.config.editing.rule_files import rule_files, with_rule_files
 from rosterd.errors import TemplateError
 from rosterd.services.routes import Route
 from rosterd.services.rule_digests import digest_of_service

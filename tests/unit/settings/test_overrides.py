@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from rosterd.config.good_overrides import GOOD_OVERRIDES, GoodOverrides, first_settings
+from rosterd.config.editing.good_overrides import GOOD_OVERRIDES, GoodOverrides, first_settings
 from rosterd.errors import SettingsError
 from rosterd.settings import load
 from rosterd.system.state_writer import StateWriters

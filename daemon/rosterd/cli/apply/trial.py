@@ -26,7 +26,7 @@ from rosterd.cli import check, shared_address
 from rosterd.cli.apply import edit
 from rosterd.cli.check_report import Options, Report
 from rosterd.cli.swap import needing_servers
-from rosterd.config.files import load_within
+from rosterd.config.editing.files import load_within
 from rosterd.config.rendering.render_child import RenderChild
 from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.review.kinds import Kind

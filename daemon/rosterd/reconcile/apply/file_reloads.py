@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final
 
-from rosterd.config.edits import Edits
+from rosterd.config.editing.edits import Edits
 from rosterd.config.rollout import EditRollout
 from rosterd.errors import ProxyError
 from rosterd.model import Reason, ReasonKind, Reload, Running

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from rosterd.config.edits import Edits
+from rosterd.config.editing.edits import Edits
 from rosterd.reconcile.journal.journal import Journal
 from rosterd.reconcile.startup import Startup
 from rosterd.reconcile.state.membership import Membership

@@ -8,7 +8,7 @@
 | HAProxy keeps exiting soon after its start | | withdrawn, if it is a new edit |
 
 While an edit is rejected or shelved, the last good revision continues at once. `config/rollout.py` has these states.
-An edit that cannot be read never becomes a revision: `config/edits.py` rejects it.
+An edit that cannot be read never becomes a revision: `config/editing/edits.py` rejects it.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from typing import TypeVar
 
 import structlog
 
-from rosterd.config.edits import KEPT
-from rosterd.config.good_overrides import GoodOverrides
-from rosterd.config.last_good import GoodTemplate
+from rosterd.config.editing.edits import KEPT
+from rosterd.config.editing.good_overrides import GoodOverrides
+from rosterd.config.editing.last_good import GoodTemplate
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import MAX_SHORT_LIVES, MIN_LIFE_S, EditRollout
 from rosterd.errors import (

@@ -13,7 +13,7 @@ from pathlib import Path
 import structlog
 
 from rosterd import compat
-from rosterd.config.files import TemplateFiles, Unreadable, with_current_shipped
+from rosterd.config.editing.files import TemplateFiles, Unreadable, with_current_shipped
 from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout

@@ -22,11 +22,11 @@ from pathlib import Path
 import structlog
 
 from rosterd.compat import OldName
-from rosterd.config.files import Sources, TemplateFiles
-from rosterd.config.harmful_edits import harm_of
+from rosterd.config.editing.files import Sources, TemplateFiles
+from rosterd.config.editing.harmful_edits import harm_of
+from rosterd.config.editing.rule_files import rule_files, with_rule_files_or_error
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout
-from rosterd.config.rule_files import rule_files, with_rule_files_or_error
 from rosterd.config.templates.template import Template
 from rosterd.config.templates.template_rules import without_quote
 from rosterd.errors import RenderFailed, SettingsError, TemplateError

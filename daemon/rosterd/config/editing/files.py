@@ -127,7 +127,7 @@ def with_current_shipped(template: Template) -> Template:
 @cache
 def _shipped() -> Mapping[str, Part]:
     """Read all files at once, and only once: an upgrade replaces them while the old daemon still runs."""
-    paths = sorted(Path(__file__).with_name("shipped").resolve().glob("*.cfg.j2"))
+    paths = sorted(Path(__file__).parent.with_name("shipped").resolve().glob("*.cfg.j2"))
     named = {SHIPPED_PREFIX + path.name.removesuffix(".cfg.j2"): path for path in paths}
     return {name: Part(name, read_or_reason(path), str(path)) for name, path in named.items()}
 
