@@ -26,8 +26,8 @@ from rosterd.reconcile.state.health import CheckDetails, Health
 from rosterd.releases.canary import Rollback
 from rosterd.releases.standing import Progress
 from rosterd.services.canaries import stand_ins, with_main_host
-from rosterd.services.claims import Claims
-from rosterd.services.removals import removed_services
+from rosterd.services.declared.claims import Claims
+from rosterd.services.declared.removals import removed_services
 from rosterd.services.routes import Unrouted
 from rosterd.services.table import ServiceTable
 from rosterd.services.unused_tags import UnusedTags

@@ -20,7 +20,7 @@ from rosterd.model import Address, Member, Status
 from rosterd.model.member import BalancerState
 from rosterd.report import Report
 from rosterd.serf.rules_query import UNKNOWN, RuleList
-from rosterd.services.claims import Claims
+from rosterd.services.declared.claims import Claims
 from rosterd.services.rule_digests import digest_of, digest_of_service
 
 LASTS_S = 5.0

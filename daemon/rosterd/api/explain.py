@@ -45,9 +45,9 @@ from rosterd.model.running import CheckFailure
 from rosterd.policy import Decision, Held, decide
 from rosterd.policy.candidates import Ports
 from rosterd.report import Report, min_serving
-from rosterd.services.blocks import MATCH_REMEDY, DeclaredService, mismatch
 from rosterd.services.canaries import stand_ins
-from rosterd.services.claims import pending_options
+from rosterd.services.declared.blocks import MATCH_REMEDY, DeclaredService, mismatch
+from rosterd.services.declared.claims import pending_options
 from rosterd.services.routes import DEFAULT, Route, Router
 from rosterd.services.unused_tags import UnusedTag
 from rosterd.settings import ServiceSettings, with_assignment

@@ -62,7 +62,7 @@ from rosterd.releases.degradation import Errors
 from rosterd.releases.findings import Outcome
 from rosterd.releases.standing import Progress
 from rosterd.report import Report, min_serving
-from rosterd.services.claims import REMEMBER_S
+from rosterd.services.declared.claims import REMEMBER_S
 from rosterd.services.routes import default_service
 from rosterd.settings import ServiceSettings
 from rosterd.weights.effective import Effective, Weights

@@ -87,8 +87,8 @@ from rosterd.reconcile.plan.diff import PlanningContext
 from rosterd.reconcile.plan.planner import PlannerInput, next_plan
 from rosterd.reconcile.plan.running_config import find_config, template_servers_of
 from rosterd.reconcile.state.drain_deadline import DrainDeadline
-from rosterd.services.blocks import DeclaredService
-from rosterd.services.claims import Claims
+from rosterd.services.declared.blocks import DeclaredService
+from rosterd.services.declared.claims import Claims
 from rosterd.services.liveness import only_connecting
 from rosterd.services.route_map import steered_entries
 from rosterd.services.routes import Route

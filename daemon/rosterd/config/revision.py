@@ -38,8 +38,8 @@ from rosterd.proxy.config_text.lines import section_texts
 from rosterd.proxy.config_text.node_comments import node_comments
 from rosterd.proxy.config_text.own_servers import OwnServer, own_servers_in, with_own_servers
 from rosterd.proxy.config_text.parser import ConfigParser, ParsedSection, frame_digest, with_factors
-from rosterd.services.blocks import DeclaredService
 from rosterd.services.canaries import stand_ins
+from rosterd.services.declared.blocks import DeclaredService
 from rosterd.services.rule_sets import Rulebook
 from rosterd.services.steering import NO_STEERING, Steering
 from rosterd.services.table import ServiceTable, Source

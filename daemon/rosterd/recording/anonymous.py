@@ -33,7 +33,7 @@ from rosterd.members.validation import (
 )
 from rosterd.model import Address, AdminState
 from rosterd.recording.frames import Frame, Json
-from rosterd.services.blocks import DivisibleService
+from rosterd.services.declared.blocks import DivisibleService
 from rosterd.services.keys import PUBLIC, marked
 from rosterd.services.servers import static_name
 from rosterd.settings import PolicySettings

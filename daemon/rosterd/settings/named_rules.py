@@ -7,7 +7,7 @@ from typing import Annotated
 
 from pydantic import AfterValidator, ValidationInfo
 
-from rosterd.services.blocks import ANY_HOST, Block, DeclaredService
+from rosterd.services.declared.blocks import ANY_HOST, Block, DeclaredService
 from rosterd.services.routes import Route
 from rosterd.services.rule_sets import Rulebook, RuleProblem, RuleSet, Service
 from rosterd.services.spec import ServiceSettings

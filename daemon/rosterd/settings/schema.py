@@ -11,8 +11,8 @@ from pydantic import AfterValidator, BaseModel, Field, PrivateAttr, WrapValidato
 
 from rosterd.model import Endpoint
 from rosterd.model.memo import once_for_each
-from rosterd.services.blocks import Blocks, DeclaredService
 from rosterd.services.canaries import InheritsTlsNames, with_main_host
+from rosterd.services.declared.blocks import Blocks, DeclaredService
 from rosterd.services.routes import route_problems
 from rosterd.services.servers import GRPC_CHECK_PATH
 from rosterd.services.spec import (

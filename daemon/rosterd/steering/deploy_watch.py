@@ -52,7 +52,7 @@ from rosterd.releases.switch import (
     set_aside,
 )
 from rosterd.releases.verdict import Verdict, judge
-from rosterd.services.blocks import DeclaredService
+from rosterd.services.declared.blocks import DeclaredService
 from rosterd.services.steering import NO_STEERING, Steering
 from rosterd.settings import CheckSettings, ServiceSettings, Settings
 from rosterd_node.shared.route_syntax import check_path

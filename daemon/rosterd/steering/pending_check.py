@@ -11,9 +11,9 @@ from typing import Final
 from rosterd.model import Member
 from rosterd.proxy.own_check import passes_by
 from rosterd.report import Report
-from rosterd.services.blocks import DeclaredService
-from rosterd.services.claims import pending_options
-from rosterd.services.permits import Options
+from rosterd.services.declared.blocks import DeclaredService
+from rosterd.services.declared.claims import pending_options
+from rosterd.services.declared.permits import Options
 from rosterd.settings import Settings
 from rosterd.settings.schema import effective_service
 

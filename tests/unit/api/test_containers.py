@@ -11,8 +11,8 @@ from rosterd.api.problems.verdict import problems_of, severity_of
 from rosterd.members.hosts import HostList, with_containers
 from rosterd.model.running import CheckFailure
 from rosterd.reconcile.state.health import CheckDetails
-from rosterd.services.claims import StoredClaim
-from rosterd.services.removals import removed_services, without_futile_waits
+from rosterd.services.declared.claims import StoredClaim
+from rosterd.services.declared.removals import removed_services, without_futile_waits
 from rosterd.services.routes import Route
 from rosterd.services.table import ServiceTable
 from rosterd.settings import ServiceSettings

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from rosterd.reconcile.decide.claims_file import ClaimsFile
-from rosterd.services.claims import StoredClaim
+from rosterd.services.declared.claims import StoredClaim
 from rosterd.services.routes import Route
 from rosterd_ctl.cli import app
 from rosterd_ctl.commands.down.plan import ledger_after_down, waves

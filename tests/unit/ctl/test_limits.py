@@ -4,7 +4,7 @@ import pytest
 
 from rosterd.releases import switch
 from rosterd.releases.deploy.paths import MAX_PATH
-from rosterd.services import permits
+from rosterd.services.declared import permits
 from rosterd_ctl.checks import limits
 from rosterd_ctl.errors import Refused
 from tests.unit.ctl.world import World

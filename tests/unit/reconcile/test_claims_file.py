@@ -1,7 +1,7 @@
 import pytest
 
 from rosterd.reconcile.decide.claims_file import ClaimsFile
-from rosterd.services.claims import StoredClaim
+from rosterd.services.declared.claims import StoredClaim
 from rosterd.services.routes import Route
 
 VERSION_1 = """{"version": 1, "services": {"shop":

@@ -6,9 +6,9 @@ import pytest
 from pydantic import ValidationError
 
 from rosterd.members.table import inherit
-from rosterd.services.claims import REMEMBER_S, settle
-from rosterd.services.declarers import Declarers
-from rosterd.services.permits import Permits
+from rosterd.services.declared.claims import REMEMBER_S, settle
+from rosterd.services.declared.declarers import Declarers
+from rosterd.services.declared.permits import Permits
 from rosterd.services.routes import Router
 from rosterd.services.table import ServiceTable
 from rosterd.settings import Settings

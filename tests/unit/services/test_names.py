@@ -7,12 +7,12 @@ import pytest
 from rosterd.members.hosts import DELETED, HostList, with_containers
 from rosterd.policy.candidates import Ports
 from rosterd.reconcile.decide.claims_file import ClaimsFile
-from rosterd.services.claims import StoredClaim, settle
-from rosterd.services.declarers import Declarers
-from rosterd.services.handovers import handed_over, possible_handovers, with_history
-from rosterd.services.parts import divide, parts_of, with_shared_maintenance
-from rosterd.services.permits import Permits
-from rosterd.services.removals import removed_services
+from rosterd.services.declared.claims import StoredClaim, settle
+from rosterd.services.declared.declarers import Declarers
+from rosterd.services.declared.handovers import handed_over, possible_handovers, with_history
+from rosterd.services.declared.parts import divide, parts_of, with_shared_maintenance
+from rosterd.services.declared.permits import Permits
+from rosterd.services.declared.removals import removed_services
 from rosterd.services.routes import Route
 from rosterd.services.table import ServiceTable
 from rosterd.settings import Settings

@@ -8,8 +8,8 @@ import pytest
 from rosterd.members.table import inherit
 from rosterd.reconcile.decide.catalog import declared_once, permits_of
 from rosterd.reconcile.decide.claims_file import ClaimsFile
-from rosterd.services.claims import settle
-from rosterd.services.declarers import Declarers
+from rosterd.services.declared.claims import settle
+from rosterd.services.declared.declarers import Declarers
 from rosterd.services.keys import Duty, tag_keys, template_keys, word_of
 from rosterd.services.routes import Router
 from rosterd.settings import ServiceSettings, Settings

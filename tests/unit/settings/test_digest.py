@@ -2,7 +2,7 @@
 
 import pytest
 
-from rosterd.services.blocks import Block
+from rosterd.services.declared.blocks import Block
 from rosterd.settings import ProxySettings, Settings, TlsSettings, digest
 from rosterd.settings.digest import settings_digest
 

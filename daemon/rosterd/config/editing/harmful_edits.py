@@ -13,7 +13,7 @@ from rosterd.escaping import first_few
 from rosterd.members.table import Table
 from rosterd.model import Member
 from rosterd.policy.candidates import Ports, moved_servers
-from rosterd.services.blocks import ANY_HOST, Block, DeclaredService, mismatch
+from rosterd.services.declared.blocks import ANY_HOST, Block, DeclaredService, mismatch
 from rosterd.services.keys import listed
 from rosterd.services.routes import DEFAULT, Route, Router, enclosing_hosts
 from rosterd.settings import ServiceSettings, Settings

@@ -9,7 +9,7 @@ from typing import Final
 
 from rosterd.model import Server
 from rosterd.proxy.own_check import OwnCheck
-from rosterd.services.handovers import Handover
+from rosterd.services.declared.handovers import Handover
 from rosterd.settings import ServiceSettings
 
 INTERVAL_S: Final = 1.0

@@ -24,15 +24,15 @@ from rosterd.policy.candidates import Ports
 from rosterd.reconcile.checks.successor_checks import Successor
 from rosterd.reconcile.decide.claims_file import ClaimsFile
 from rosterd.reconcile.features import TrafficSteering
-from rosterd.services.claims import NOTHING, REMEMBER_S, Claims, Settlement, StoredClaim, settle
-from rosterd.services.closed_projects import without_closed_projects
-from rosterd.services.declarers import Declarers, Demand
-from rosterd.services.handovers import Handover, handed_over, possible_handovers, with_history
+from rosterd.services.declared.claims import NOTHING, REMEMBER_S, Claims, Settlement, StoredClaim, settle
+from rosterd.services.declared.closed_projects import without_closed_projects
+from rosterd.services.declared.declarers import Declarers, Demand
+from rosterd.services.declared.handovers import Handover, handed_over, possible_handovers, with_history
+from rosterd.services.declared.parts import divide, parts_of, with_shared_maintenance
+from rosterd.services.declared.permits import Permits
+from rosterd.services.declared.removals import removed_services, without_futile_waits
 from rosterd.services.keys import tag_keys, word_of
 from rosterd.services.liveness import only_connecting
-from rosterd.services.parts import divide, parts_of, with_shared_maintenance
-from rosterd.services.permits import Permits
-from rosterd.services.removals import removed_services, without_futile_waits
 from rosterd.services.spec import ServiceSettings
 from rosterd.services.table import ServiceError, ServiceTable, Source, withholding
 from rosterd.services.unused_tags import TagCheck, UnusedTags, warnings_by_tag

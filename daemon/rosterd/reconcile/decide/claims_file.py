@@ -11,10 +11,10 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
-from rosterd.services.blocks import Redirects
-from rosterd.services.claims import Claims, History, StoredClaim
-from rosterd.services.permits import options_of
-from rosterd.services.protections import Protection
+from rosterd.services.declared.blocks import Redirects
+from rosterd.services.declared.claims import Claims, History, StoredClaim
+from rosterd.services.declared.permits import options_of
+from rosterd.services.declared.protections import Protection
 from rosterd.services.routes import Route
 from rosterd.system.stored_json import StoredJson
 from rosterd_node.shared.declaration import OPTIONS, parse

@@ -15,7 +15,7 @@ from rosterd.reconcile.decide.catalog import Catalog
 from rosterd.reconcile.state.decisions import Decisions
 from rosterd.reconcile.state.haproxy import HAProxyState
 from rosterd.reconcile.state.membership import Membership
-from rosterd.services.removals import removed_services
+from rosterd.services.declared.removals import removed_services
 
 
 class ServiceUpdater:

@@ -17,7 +17,7 @@ from rosterd.reconcile.state.decisions import Decisions
 from rosterd.reconcile.state.haproxy import HAProxyState
 from rosterd.reconcile.state.health import CheckDetails, HealthHistory, without_unwanted
 from rosterd.reconcile.state.membership import Membership
-from rosterd.services.claims import Claims
+from rosterd.services.declared.claims import Claims
 from rosterd.system.event_loop import LongSteps
 from rosterd.weights.effective import Weights
 

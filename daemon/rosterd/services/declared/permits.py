@@ -15,8 +15,16 @@ from typing import Any, Final
 
 from pydantic import ValidationError
 
-from rosterd.services.blocks import ANY_HOST, MATCH_REMEDY, NO_REDIRECTS, Block, DeclaredService, Redirects, mismatch
-from rosterd.services.protections import NO_PROTECTION, Protection, protected
+from rosterd.services.declared.blocks import (
+    ANY_HOST,
+    MATCH_REMEDY,
+    NO_REDIRECTS,
+    Block,
+    DeclaredService,
+    Redirects,
+    mismatch,
+)
+from rosterd.services.declared.protections import NO_PROTECTION, Protection, protected
 from rosterd.services.routes import DEFAULT, Fences, Route, Router, Unrouted, enclosing_hosts
 from rosterd.services.rule_sets import Rulebook
 from rosterd.services.spec import ServiceSettings

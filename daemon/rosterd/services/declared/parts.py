@@ -14,9 +14,9 @@ from itertools import chain, count
 from typing import Final
 
 from rosterd.model.memo import once_for_each
-from rosterd.services.claims import Claims, StoredClaim
-from rosterd.services.declarers import NO_DEMAND, Demand, Invalid, Origin, Share
-from rosterd.services.permits import Permits, Request
+from rosterd.services.declared.claims import Claims, StoredClaim
+from rosterd.services.declared.declarers import NO_DEMAND, Demand, Invalid, Origin, Share
+from rosterd.services.declared.permits import Permits, Request
 from rosterd.services.routes import Route
 from rosterd.services.spec import ServiceSettings
 from rosterd.services.table import ServiceTable

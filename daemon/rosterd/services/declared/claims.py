@@ -25,10 +25,10 @@ from functools import reduce
 from operator import or_
 from typing import Final
 
-from rosterd.services.blocks import NO_REDIRECTS, DeclaredService, Redirects
-from rosterd.services.declarers import NO_DEMAND, Declarers, Demand, Invalid, Offer, Share
-from rosterd.services.permits import MAX_ROUTES, Options, Permits, Request, options_of
-from rosterd.services.protections import NO_PROTECTION, Protection
+from rosterd.services.declared.blocks import NO_REDIRECTS, DeclaredService, Redirects
+from rosterd.services.declared.declarers import NO_DEMAND, Declarers, Demand, Invalid, Offer, Share
+from rosterd.services.declared.permits import MAX_ROUTES, Options, Permits, Request, options_of
+from rosterd.services.declared.protections import NO_PROTECTION, Protection
 from rosterd.services.routes import Route
 from rosterd.services.table import Refusal, ServiceError, Source
 from rosterd.values import as_clients_send

@@ -13,7 +13,7 @@ from rosterd.members.hosts import place_of
 from rosterd.members.table import EMPTY, Table, changed_names
 from rosterd.model import Entry, Member, Server, Status, members_of
 from rosterd.model.layered import changed_keys
-from rosterd.services.permits import Permits
+from rosterd.services.declared.permits import Permits
 from rosterd.services.routes import Route
 from rosterd.services.table import Refusal
 from rosterd.values import as_clients_send

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 
 from rosterd.members.hosts import project_of
 from rosterd.model import ServerKey
-from rosterd.services.claims import Bid, Claim, Claims, History, Settlement, StoredClaim
+from rosterd.services.declared.claims import Bid, Claim, Claims, History, Settlement, StoredClaim
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ from typing import Final
 
 from pydantic import TypeAdapter, ValidationError
 
-from rosterd.services.blocks import DeclaredService
+from rosterd.services.declared.blocks import DeclaredService
 from rosterd.services.keys import listed
 from rosterd.services.rule_sets import Rulebook, RuleProblem
 from rosterd.services.table import Refusal

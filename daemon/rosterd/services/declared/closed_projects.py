@@ -11,7 +11,7 @@ from dataclasses import replace
 from rosterd.members.hosts import place_of, project_of
 from rosterd.members.table import Matching, Table
 from rosterd.model import Member, Status
-from rosterd.services.removals import without_room_to_wait
+from rosterd.services.declared.removals import without_room_to_wait
 from rosterd.services.spec import ServiceSettings
 from rosterd.services.table import ServiceError, ServiceTable, Source
 

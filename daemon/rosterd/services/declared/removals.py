@@ -12,7 +12,7 @@ from rosterd.members.hosts import REMOVED, place_of
 from rosterd.members.table import Table
 from rosterd.model import Member
 from rosterd.model.memo import once_for_each
-from rosterd.services.claims import Claims
+from rosterd.services.declared.claims import Claims
 from rosterd.services.spec import ServiceSettings
 from rosterd.services.table import ServiceTable
 
