@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.serf import act_event, balancer_query
+from rosterd.serf.queries import act_event, balancer_query
 from rosterd_node.shared.tags import MAX_BYTES, encoded_size, fitting
 from serf_rpc import CommandRefused, Deadlines, QueryAnswer, QueryEvent, connect
 from testbed.loopback import free_address

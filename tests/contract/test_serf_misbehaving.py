@@ -18,7 +18,7 @@ import structlog
 from rosterd.errors import SerfError, SerfOutOfStep, SerfUnreachable
 from rosterd.model import MemberRecord, Snapshot
 from rosterd.model.seed import Seed
-from rosterd.serf.act_event import EVENT, Act, payload_of
+from rosterd.serf.queries.act_event import EVENT, Act, payload_of
 from rosterd.serf.responder import BalancerResponder
 from rosterd.serf.seeds import SeedJoiner
 from rosterd.serf.subscription import SerfTiming, Subscription

@@ -32,9 +32,9 @@ from rosterd.reconcile.manual.stored import StoredStates
 from rosterd.releases import deploy_query
 from rosterd.releases.canary import Release, Rollback
 from rosterd.releases.switch import Switch
-from rosterd.serf import maintenance_query
 from rosterd.serf.host_lists import HostLists
 from rosterd.serf.missing_search import MissingSearch
+from rosterd.serf.queries import maintenance_query
 from rosterd.settings import Settings
 from rosterd.settings.notify import NotifySettings
 from rosterd.settings.overrides import Overrides

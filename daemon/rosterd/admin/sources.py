@@ -32,7 +32,7 @@ from rosterd.proxy.runtime_api.refusals import SHOW_REFUSED, Refusals, refusals_
 from rosterd.proxy.runtime_api.stats import MAX_STAT_QUERIES, SHOW_TRAFFIC, Reading, TrafficAnswer, traffic_of
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.report import Report
-from rosterd.serf.rules_query import RuleList
+from rosterd.serf.queries.rules_query import RuleList
 from rosterd.settings import ProxySettings
 from rosterd.steering.error_watch import ErrorWatch
 from rosterd.system.event_loop import in_slices, pause

@@ -19,7 +19,7 @@ from rosterd.members.table import BALANCER_ROLE, lost_balancers
 from rosterd.model import Address, Member, Status
 from rosterd.model.member import BalancerState
 from rosterd.report import Report
-from rosterd.serf.rules_query import UNKNOWN, RuleList
+from rosterd.serf.queries.rules_query import UNKNOWN, RuleList
 from rosterd.services.declared.claims import Claims
 from rosterd.services.rule_digests import digest_of, digest_of_service
 

@@ -12,7 +12,7 @@ import click
 from rosterd.cli.cluster import ANSWER_WITHIN_S, Cluster, cluster_for, note_act
 from rosterd.cli.service_names import service_meant
 from rosterd.escaping import escaped
-from rosterd.serf.forget_query import FORGOTTEN, IN_USE, QUERY, UNKNOWN
+from rosterd.serf.queries.forget_query import FORGOTTEN, IN_USE, QUERY, UNKNOWN
 from rosterd.settings import load_serf
 
 AGAIN_AFTER_S = 0.2

@@ -40,11 +40,11 @@ from rosterd.model import (
 )
 from rosterd.proxy.socket import HAProxySocket, carry_out, observe
 from rosterd.reconcile.observe.poll_schedule import MAX_FULL_POLL_S
-from rosterd.serf.forget_query import END_STORED_STATES, UNKNOWN
 from rosterd.serf.node_names import ambiguity_remedy, one_port_refusal
 from rosterd.serf.own_node import own_name
+from rosterd.serf.queries.forget_query import END_STORED_STATES, UNKNOWN
+from rosterd.serf.queries.server_use_query import payload_for
 from rosterd.serf.rpc import ask_balancers
-from rosterd.serf.server_use_query import payload_for
 from rosterd.settings import load_proxy
 from rosterd_node.shared import advice
 from rosterd_node.shared.verdicts import SILENT, Verdict, Waiter, WaitError, verdict_in

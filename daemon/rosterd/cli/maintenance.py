@@ -16,10 +16,10 @@ from rosterd.cli.cluster import Cluster, cluster_for, note_act
 from rosterd.cli.output import print_json
 from rosterd.cli.service_names import service_meant
 from rosterd.errors import NodeUnknown, NodeUnmoved
-from rosterd.serf import maintenance_query as query
-from rosterd.serf.balancer_query import InvalidPayload
-from rosterd.serf.maintenance_query import NAME, QUERY, Message, Switches, message_in, payload_of
 from rosterd.serf.node_names import Node
+from rosterd.serf.queries import maintenance_query as query
+from rosterd.serf.queries.balancer_query import InvalidPayload
+from rosterd.serf.queries.maintenance_query import NAME, QUERY, Message, Switches, message_in, payload_of
 from rosterd.settings import load_serf
 from rosterd_node.shared import advice
 

@@ -8,7 +8,7 @@ from typing import Final
 from rosterd.errors import NodeUnknown
 from rosterd.escaping import escaped, shown_name
 from rosterd.members.table import BALANCER_ROLE
-from rosterd.serf.host_query import QUERY, services_in
+from rosterd.serf.queries.host_query import QUERY, services_in
 from rosterd.serf.rpc import ask_balancers, members
 from rosterd.settings import SerfSettings
 from rosterd.values import as_clients_send

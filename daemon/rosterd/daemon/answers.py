@@ -11,15 +11,8 @@ from rosterd.config.rollout import EditRollout
 from rosterd.reconcile.commands import Commands
 from rosterd.reconcile.wakeup import Wakeup
 from rosterd.report import Report
-from rosterd.serf import (
-    balancer_query,
-    forget_query,
-    host_query,
-    name_query,
-    rules_query,
-    server_use_query,
-)
 from rosterd.serf.missing_search import MissingSearch
+from rosterd.serf.queries import balancer_query, forget_query, host_query, name_query, rules_query, server_use_query
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -18,9 +18,9 @@ from rosterd.model import Snapshot
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.state.agent import AgentState
 from rosterd.reconcile.wakeup import Wakeup
-from rosterd.serf import maintenance_query as query
-from rosterd.serf.balancer_query import InvalidPayload
-from rosterd.serf.maintenance_query import QUERY, Message, Switches, message_in, payload_of
+from rosterd.serf.queries import maintenance_query as query
+from rosterd.serf.queries.balancer_query import InvalidPayload
+from rosterd.serf.queries.maintenance_query import QUERY, Message, Switches, message_in, payload_of
 from rosterd.serf.rpc import ask_balancers
 from rosterd.services.route_map import MAINTENANCE
 from rosterd.settings import Settings

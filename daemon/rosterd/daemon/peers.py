@@ -9,11 +9,8 @@ from rosterd.api.balancers import alive_balancers
 from rosterd.model import Address
 from rosterd.model.member import BalancerState
 from rosterd.report import Report
-from rosterd.serf import (
-    balancer_query,
-    certificates_query,
-)
-from rosterd.serf.balancer_query import states_in
+from rosterd.serf.queries import balancer_query, certificates_query
+from rosterd.serf.queries.balancer_query import states_in
 from rosterd.serf.rpc import ask_balancers
 from rosterd.settings import SerfSettings
 from rosterd.steering import canary_watch

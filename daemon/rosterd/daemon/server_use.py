@@ -18,9 +18,7 @@ from rosterd.proxy.reload import Master
 from rosterd.proxy.server_use import WorkerUse, close_sessions, read_workers
 from rosterd.reconcile.state.decisions import Decisions
 from rosterd.report import Report
-from rosterd.serf import (
-    server_use_query,
-)
+from rosterd.serf.queries import server_use_query
 from rosterd.steering.pending_check import why_pending_check_fails
 from rosterd_node.member.membership import SETTINGS as AGENT_SETTINGS
 

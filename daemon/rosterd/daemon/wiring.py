@@ -55,7 +55,9 @@ from rosterd.reconcile.state.agent import AgentState
 from rosterd.reconcile.state.outcome import Outcome
 from rosterd.reconcile.state.shared import SharedState
 from rosterd.releases import deploy_query
-from rosterd.serf import (
+from rosterd.serf.host_lists import HostLists
+from rosterd.serf.missing_search import MissingSearch
+from rosterd.serf.queries import (
     balancer_query,
     certificates_query,
     forget_query,
@@ -66,8 +68,6 @@ from rosterd.serf import (
     server_use_query,
     watch_query,
 )
-from rosterd.serf.host_lists import HostLists
-from rosterd.serf.missing_search import MissingSearch
 from rosterd.serf.responder import Answer, BalancerResponder
 from rosterd.serf.rpc import join, round_trips
 from rosterd.serf.seeds import AntiEntropy, SeedJoiner

@@ -281,7 +281,7 @@ class BalancerState:
 
 @dataclass(frozen=True, slots=True)
 class ServerUse:
-    """The verdicts of one balancer on one node. `serf/server_use_query.py` has the meaning of each field."""
+    """The verdicts of one balancer on one node. `serf/queries/server_use_query.py` has the meaning of each field."""
 
     serves: bool
     sessions: int

@@ -10,8 +10,8 @@ from collections.abc import Awaitable, Callable, Mapping
 import structlog
 
 from rosterd.errors import SerfError
-from rosterd.serf.act_event import EVENT, act_in
-from rosterd.serf.balancer_query import InvalidPayload
+from rosterd.serf.queries.act_event import EVENT, act_in
+from rosterd.serf.queries.balancer_query import InvalidPayload
 from rosterd.serf.rpc import serf_errors
 from serf_rpc import Agent, CommandRefused, QueryEvent, UserEvent, connect
 

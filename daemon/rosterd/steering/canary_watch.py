@@ -26,7 +26,7 @@ from rosterd.releases import split
 from rosterd.releases.canary import Release, Rollback, Trial, version_of, withheld
 from rosterd.releases.comparison import Comparison
 from rosterd.releases.split import Pairs, Responses
-from rosterd.serf.balancer_query import InvalidPayload
+from rosterd.serf.queries.balancer_query import InvalidPayload
 from rosterd.services.spec import ServiceSettings
 from rosterd.services.steering import Steering
 from rosterd.steering import rollback_file

@@ -22,7 +22,7 @@ from rosterd.releases.evidence import History
 from rosterd.releases.routes import HISTORY, TRIAL
 from rosterd.releases.standing import HOLD_S, LEASE_S, Conflict, Progress, Standing, gravest, is_superseded
 from rosterd.releases.switch import ON_TRIAL, Phase, Side, Switch
-from rosterd.serf.server_use_query import refusal_of
+from rosterd.serf.queries.server_use_query import refusal_of
 from rosterd.services.steering import NO_STEERING, Steering
 from rosterd.steering.deploy_watch import DeployWatch, Scene, containers_in, services_of
 from rosterd.steering.error_watch import ErrorWatch

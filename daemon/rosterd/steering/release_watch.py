@@ -1,4 +1,4 @@
-"""Counts requests for the commands that watch new servers, and responds to their query (`serf/watch_query.py`)."""
+"""Counts requests for the commands that watch new servers, and responds to `serf/queries/watch_query.py`."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from rosterd.releases import split
 from rosterd.releases.comparison import Batches
 from rosterd.releases.split import Pairs, Responses
 from rosterd.report import Report
-from rosterd.serf.server_use_query import refusal_of
-from rosterd.serf.watch_query import Counted, Figures, asked_in, response_of
+from rosterd.serf.queries.server_use_query import refusal_of
+from rosterd.serf.queries.watch_query import Counted, Figures, asked_in, response_of
 from rosterd.services.steering import NO_STEERING, Steering
 from rosterd.settings import ServiceSettings
 from rosterd.steering.deploy_watch import Scene, members_in

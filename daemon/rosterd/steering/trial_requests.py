@@ -28,7 +28,7 @@ from rosterd.releases.routes import NO_RESPONSE, is_served
 from rosterd.releases.switch import Phase, Side
 from rosterd.releases.verdict import HANG_FACTOR, HANG_S
 from rosterd.report import Report
-from rosterd.serf.server_use_query import refusal_of
+from rosterd.serf.queries.server_use_query import refusal_of
 from rosterd.services.routes import Router
 from rosterd.settings import ServiceSettings
 from rosterd.steering.deploy_watch import DeployWatch

@@ -7,7 +7,7 @@ from ipaddress import ip_address
 from rosterd.api.balancers import alive_balancers, balancers_answer, lasting, own_state, rule_differences, rule_groups
 from rosterd.api.schema import Balancers
 from rosterd.model.member import BalancerState
-from rosterd.serf.rules_query import RuleList
+from rosterd.serf.queries.rules_query import RuleList
 from testbed.members import record, table_of
 from testbed.reports import at_work
 

@@ -9,7 +9,7 @@ import pytest
 
 from rosterd.cli.cluster import AgentAccess, Cluster
 from rosterd.model.member import ServerUse
-from rosterd.serf.server_use_query import response_of
+from rosterd.serf.queries.server_use_query import response_of
 from rosterd_node.shared.verdicts import Waiter, WaitError
 from testbed.serf_fake import FakeAgent, FakeMember
 

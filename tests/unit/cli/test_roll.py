@@ -20,7 +20,7 @@ from rosterd.errors import DaemonUnreachable, RollStopped
 from rosterd.model.member import ServerUse
 from rosterd.serf import roll_lock
 from rosterd.serf.node_names import Node
-from rosterd.serf.server_use_query import response_of
+from rosterd.serf.queries.server_use_query import response_of
 from testbed.serf_fake import FakeAgent, FakeMember
 
 NODES = ("web1", "web2", "web3")

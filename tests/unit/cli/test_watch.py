@@ -12,10 +12,10 @@ from rosterd.cli.rolling.watch import IDLE_S, LIMIT_S, QUIET_S, Seen
 from rosterd.errors import SerfError
 from rosterd.model.counters import Sample
 from rosterd.releases.comparison import Comparison
-from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
 from rosterd.serf.node_names import Node
-from rosterd.serf.server_use_query import refusal_of
-from rosterd.serf.watch_query import Counted, Figures, asked_in, counted_in, payloads_for, response_of
+from rosterd.serf.queries.balancer_query import MAX_PAYLOAD, InvalidPayload
+from rosterd.serf.queries.server_use_query import refusal_of
+from rosterd.serf.queries.watch_query import Counted, Figures, asked_in, counted_in, payloads_for, response_of
 
 
 def side_by_side(requests: int, errors: int = 0) -> Comparison:

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from rosterd.serf.balancer_query import QUERY
+from rosterd.serf.queries.balancer_query import QUERY
 from rosterd.serf.rpc import ask_balancers
 from testbed.serf_fake import Body, FakeAgent, FakeMember
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from rosterd.model import Entry, MemberRecord, Status
-from rosterd.serf.name_query import NameHolders
+from rosterd.serf.queries.name_query import NameHolders
 from rosterd_node.agent_settings import read_settings
 from rosterd_node.member.exact_name import LOST_FILE, VARIABLE, Holder, holder_in
 from rosterd_node.member.membership import parse_settings, with_exact_name

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from rosterd.model.member import ServerUse
-from rosterd.serf import server_use_query
+from rosterd.serf.queries import server_use_query
 from rosterd_node.shared.verdicts import NO_SERVICE, QUERY, SILENT, Verdict, not_back, not_idle, verdict_in
 
 GOOD = Verdict(serves=True, checked_s=3.0, services=1)

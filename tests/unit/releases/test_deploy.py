@@ -31,7 +31,7 @@ from rosterd.releases.script import commands_of, engines_in, messages_of
 from rosterd.releases.standing import LEASE_S, Conflict, Standing, gravest, is_superseded
 from rosterd.releases.switch import MAX_CLOSED, MAX_REPLICAS, Phase, Side, Switch, idle_side
 from rosterd.releases.verdict import Verdict
-from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
+from rosterd.serf.queries.balancer_query import MAX_PAYLOAD, InvalidPayload
 from rosterd_node.shared.deploy_protocol import Container, Engines
 from tests.support.seeds import seeds
 

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.escaping import escaped
-from rosterd.serf.act_event import MAX_LENGTH, MAX_PAYLOAD, Act, act_in, payload_of
+from rosterd.serf.queries.act_event import MAX_LENGTH, MAX_PAYLOAD, Act, act_in, payload_of
 
 ACTS = st.builds(Act, act=st.text(), user=st.text(max_size=40), node=st.text(max_size=40), reason=st.text())
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rosterd.model.member import BalancerState
-from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload, payload_of, state_in
+from rosterd.serf.queries.balancer_query import MAX_PAYLOAD, InvalidPayload, payload_of, state_in
 
 WORDS = st.from_regex(r"[A-Za-z0-9._-]{1,40}", fullmatch=True)
 STATES = st.builds(

@@ -1,7 +1,7 @@
 import pytest
 
-from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
-from rosterd.serf.maintenance_query import Message, Switches, message_in, payload_of
+from rosterd.serf.queries.balancer_query import MAX_PAYLOAD, InvalidPayload
+from rosterd.serf.queries.maintenance_query import Message, Switches, message_in, payload_of
 
 
 def test_later_command_wins_although_its_clock_is_behind():

@@ -1,4 +1,4 @@
-from rosterd.serf.rules_query import UNKNOWN, RuleList, page_of, read_lists
+from rosterd.serf.queries.rules_query import UNKNOWN, RuleList, page_of, read_lists
 
 DIGESTS = {f"{'service-' * (number % 8)}{number}": f"{number:08x}" for number in range(200)}
 

@@ -7,9 +7,9 @@ import pytest
 
 from rosterd.cli.cluster import ANSWER_WITHIN_S
 from rosterd.model.member import ServerUse
-from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
+from rosterd.serf.queries.balancer_query import MAX_PAYLOAD, InvalidPayload
+from rosterd.serf.queries.server_use_query import asked_in, payload_for, refusal_of, response_of
 from rosterd.serf.responder import MAX_PAUSE_S, MAX_TIME_SHARE, ResponseBudget
-from rosterd.serf.server_use_query import asked_in, payload_for, refusal_of, response_of
 from rosterd_node.shared.verdicts import Verdict, verdict_in
 
 

@@ -29,7 +29,7 @@ from rosterd.certificates.changes import Certificate, utc_time, wildcard_of
 from rosterd.certificates.keeper import CertificateKeeper
 from rosterd.errors import AcmeError
 from rosterd.model import Balancers
-from rosterd.serf.certificates_query import Holding, names_in, response_of
+from rosterd.serf.queries.certificates_query import Holding, names_in, response_of
 from rosterd.settings import WILDCARD, ServiceSettings, Settings
 from rosterd.settings.acme import AcmeSettings
 from rosterd.system.file_reader import FileReader, FilesHang

@@ -18,7 +18,7 @@ from rosterd.certificates.acme.ledger import DAY_S
 from rosterd.certificates.acme.schedule import Peers
 from rosterd.errors import SerfError
 from rosterd.model import Address, Balancers
-from rosterd.serf.certificates_query import Holding, batches, holdings_in, payload_of
+from rosterd.serf.queries.certificates_query import Holding, batches, holdings_in, payload_of
 
 log = structlog.get_logger(__name__)
 

@@ -21,8 +21,8 @@ from rosterd.model.counters import Sample
 from rosterd.releases.comparison import Comparison, Judgement
 from rosterd.releases.error_rates import ENOUGH
 from rosterd.serf.node_names import Node
+from rosterd.serf.queries.watch_query import QUERY, Counted, counted_in, payloads_for
 from rosterd.serf.rpc import ask_balancers
-from rosterd.serf.watch_query import QUERY, Counted, counted_in, payloads_for
 
 LIMIT_S: Final = 60.0
 QUIET_S: Final = 10.0

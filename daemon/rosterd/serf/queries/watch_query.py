@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 
 from rosterd.escaping import printable
 from rosterd.members.validation import NAME
-from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
+from rosterd.serf.queries.balancer_query import MAX_PAYLOAD, InvalidPayload
 
 QUERY: Final = "rosterd-watch"
 

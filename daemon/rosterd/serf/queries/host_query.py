@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from rosterd.serf.maintenance_query import NAME
+from rosterd.serf.queries.maintenance_query import NAME
 
 QUERY: Final = "rosterd-service-of"
 

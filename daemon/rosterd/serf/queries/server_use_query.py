@@ -38,7 +38,7 @@ from typing import Final
 
 from rosterd.members.validation import NAME
 from rosterd.model.member import ServerUse
-from rosterd.serf.balancer_query import MAX_PAYLOAD, InvalidPayload
+from rosterd.serf.queries.balancer_query import MAX_PAYLOAD, InvalidPayload
 from rosterd_node.shared.verdicts import CLOSE, QUERY
 
 __all__ = ["CLOSE", "QUERY", "asked_in", "payload_for", "refusal_before_swap", "refusal_of", "response_of"]

@@ -11,7 +11,7 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
-from rosterd.serf.balancer_query import InvalidPayload
+from rosterd.serf.queries.balancer_query import InvalidPayload
 
 QUERY: Final = "rosterd-maintenance"
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from rosterd.errors import SerfError
-from rosterd.serf.balancer_query import InvalidPayload, digests_in, object_in, with_digests
+from rosterd.serf.queries.balancer_query import InvalidPayload, digests_in, object_in, with_digests
 
 QUERY: Final = "rosterd-rules"
 

@@ -1,0 +1,1 @@
+"""The Serf queries and events that balancers exchange with each other and with commands: a module for each."""
