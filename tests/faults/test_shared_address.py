@@ -24,7 +24,7 @@ from pathlib import Path
 import pytest
 
 from demo.traffic.load import Load, LoadPlan, failures
-from rosterd.cli.shared_address import HANDOVER, SharedAddress, configuration
+from rosterd.cli.setup.shared_address import HANDOVER, SharedAddress, configuration
 from rosterd.config.listeners import Listeners
 from rosterd.settings import load as load_settings
 from rosterd.system.keepalived import CONFIGURATION
@@ -49,7 +49,7 @@ STOP_WITHIN_S = 30.0
 HAND_OVER = """
 import sys
 from pathlib import Path
-from rosterd.cli.shared_address import hand_over
+from rosterd.cli.setup.shared_address import hand_over
 hand_over(Path(sys.argv[1]), Path(sys.argv[2]))
 """
 

@@ -7,8 +7,8 @@ import sys
 from tests.support.terminal import Terminal
 
 ASK = """
-from rosterd.cli.balancer_setup import undone_on_failure
-from rosterd.cli.first_settings import Choices, ask
+from rosterd.cli.setup.balancer_setup import undone_on_failure
+from rosterd.cli.setup.first_settings import Choices, ask
 from rosterd.settings import Settings
 
 with undone_on_failure() as undo:

@@ -19,8 +19,8 @@ import msgpack
 import pytest
 
 from rosterd import __version__
-from rosterd.cli.balancer_setup import DROP_IN
-from rosterd.cli.wheel_install import is_usable_by_services
+from rosterd.cli.setup.balancer_setup import DROP_IN
+from rosterd.cli.setup.wheel_install import is_usable_by_services
 from rosterd.errors import SetupRefused
 from rosterd_ctl.cluster import image_sources
 from tests.support.packages import TREE, built_sdist, built_wheel, copied_tree, unpacked

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.cli.balancer_setup import AGENT_SETTINGS, DROP_IN, PACKAGED
+from rosterd.cli.setup.balancer_setup import AGENT_SETTINGS, DROP_IN, PACKAGED
 from rosterd.system.keepalived import CONFIGURATION
 
 DROP_IN_TEXT = "[Service]\n" + "# a line that fills the file\n" * 100
@@ -21,7 +21,7 @@ ROOM = 2_000
 SETUP = """
 import resource, sys
 from pathlib import Path
-from rosterd.cli.balancer_setup import BalancerSetup, undone_on_failure
+from rosterd.cli.setup.balancer_setup import BalancerSetup, undone_on_failure
 
 root, room = Path(sys.argv[1]), int(sys.argv[2])
 if room:

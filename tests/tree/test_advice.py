@@ -26,10 +26,8 @@ SOURCES = {
 LITERAL = re.compile(r"(?:`|\b(?:[Rr]un|see) )((?:rosterd-(?:host|deploy)|rosterd |docker |journalctl|systemctl)[^`]*)")
 
 WITHOUT_ROSTERCTL = (
-    *(
-        f"rosterd/cli/{name}"
-        for name in ("balancer.py", "balancer_setup.py", "init_report.py", "swap.py", "shared_address.py", "rolling/")
-    ),
+    "rosterd/cli/setup/",
+    "rosterd/cli/rolling/",
     *(f"rosterd_node/member/{name}.py" for name in ("joining", "local_agent", "machine", "renaming")),
     "rosterd/cli/apply/",
     "rosterd_node/command.py",
@@ -51,7 +49,7 @@ NO_COUNTERPART = {
 OF_SYSTEMD = re.compile("journalctl|systemctl")
 ONLY_UNDER_SYSTEMD = {
     "rosterd/cli/apply/checked_port.py",
-    *(f"rosterd/cli/{name}.py" for name in ("balancer", "balancer_setup", "shared_address", "wheel_install")),
+    *(f"rosterd/cli/setup/{name}.py" for name in ("balancer", "balancer_setup", "shared_address", "wheel_install")),
     *(f"rosterd_node/member/{name}.py" for name in ("joining", "local_agent", "machine", "renaming")),
 }
 """`rosterd init`, keepalived's commands and `rosterd-node`. In a container, each refuses before such advice."""

@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from rosterd.cli import app
-from rosterd.cli.shared_address import HANDOVER, undone_if_stopped
+from rosterd.cli.setup.shared_address import HANDOVER, undone_if_stopped
 from rosterd.errors import SetupRefused
 
 INVALID_SETTINGS = 3

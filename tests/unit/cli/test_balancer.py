@@ -2,7 +2,7 @@
 
 import pytest
 
-from rosterd.cli.balancer import PortInUse, line_for_nodes, obstacle, of_earlier_runs
+from rosterd.cli.setup.balancer import PortInUse, line_for_nodes, obstacle, of_earlier_runs
 from rosterd.settings import ProxySettings, Settings
 
 DEBIAN_DEFAULTS = (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from rosterd.cli.balancer_setup import write_settings
+from rosterd.cli.setup.balancer_setup import write_settings
 
 
 def test_target_of_a_symbolic_link_is_replaced_and_the_link_is_kept(tmp_path: Path) -> None:

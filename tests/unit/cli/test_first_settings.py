@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.cli.first_settings import Choices, ask, assignments, edited, require_choices
+from rosterd.cli.setup.first_settings import Choices, ask, assignments, edited, require_choices
 from rosterd.errors import SetupRefused
 from rosterd.settings import ProxySettings, Settings, load
 

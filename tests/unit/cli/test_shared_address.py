@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from rosterd.cli.shared_address import (
+from rosterd.cli.setup.shared_address import (
     SharedAddress,
     configuration,
     moved_check,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rosterd.cli.swap import needing_servers, without_server
+from rosterd.cli.setup.swap import needing_servers, without_server
 from rosterd.model.running import WAIT_SERVER
 from rosterd.settings import ServiceSettings
 

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from rosterd.cli.balancer_setup import write_settings
+from rosterd.cli.setup.balancer_setup import write_settings
 from rosterd.errors import EditRefused
 from rosterd.system.keepalived import CONFIGURATION, checked_endpoint, with_check
 

@@ -22,10 +22,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from rosterd.cli import check, shared_address
+from rosterd.cli import check
 from rosterd.cli.apply import edit
 from rosterd.cli.check_report import Options, Report
-from rosterd.cli.swap import needing_servers
+from rosterd.cli.setup import shared_address
+from rosterd.cli.setup.swap import needing_servers
 from rosterd.config.editing.files import load_within
 from rosterd.config.rendering.render_child import RenderChild
 from rosterd.config.rendering.renderer import Renderer

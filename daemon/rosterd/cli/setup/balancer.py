@@ -25,8 +25,10 @@ import click
 import psutil
 
 from rosterd.cli import check as file_check
-from rosterd.cli import shared_address, wheel_install
-from rosterd.cli.balancer_setup import (
+from rosterd.cli.check_report import Harms, Options, Report
+from rosterd.cli.dry_run import revision_of
+from rosterd.cli.setup import shared_address, wheel_install
+from rosterd.cli.setup.balancer_setup import (
     DROP_IN,
     NODE_COMMAND,
     PACKAGED,
@@ -36,11 +38,9 @@ from rosterd.cli.balancer_setup import (
     wait_until_ready,
     write_settings,
 )
-from rosterd.cli.check_report import Harms, Options, Report
-from rosterd.cli.dry_run import revision_of
-from rosterd.cli.first_settings import Choices, ask, assignments, edited, require_choices
-from rosterd.cli.shared_address import SharedAddress
-from rosterd.cli.swap import Swap, needing_servers, require_way_back
+from rosterd.cli.setup.first_settings import Choices, ask, assignments, edited, require_choices
+from rosterd.cli.setup.shared_address import SharedAddress
+from rosterd.cli.setup.swap import Swap, needing_servers, require_way_back
 from rosterd.config.editing.good_overrides import GOOD_OVERRIDES
 from rosterd.config.editing.last_good import GOOD_TEMPLATE
 from rosterd.config.rendering.render_child import RenderChild

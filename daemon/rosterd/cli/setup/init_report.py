@@ -11,8 +11,8 @@ from contextlib import contextmanager, redirect_stdout
 
 import click
 
-from rosterd.cli.balancer import Request, init, line_for_nodes
-from rosterd.cli.balancer_setup import NODE_COMMAND
+from rosterd.cli.setup.balancer import Request, init, line_for_nodes
+from rosterd.cli.setup.balancer_setup import NODE_COMMAND
 from rosterd.errors import RosterdError, SetupRefused
 
 _STDOUT = 1
