@@ -20,7 +20,12 @@ from tests.support.rendering import compile_template, extending, render
 CONTRADICTED = {"metric rosterd_loop_lag_seconds gauge"}
 """The second release has a histogram of this name; docs/project/upgrade-notes.md has the remedy."""
 
-WITHDRAWN = ("field /v1/status .wrong_ports[]",)
+WITHDRAWN = (
+    "field /v1/status .wrong_ports[]",
+    "finding implicit-default",
+    "finding leave-cuts-long-requests",
+    "finding unwatched",
+)
 """The beginnings of items that reported a harm which can no longer occur. The changelog names each."""
 
 
