@@ -34,6 +34,7 @@ SIGNALS: Final = (
     ("SIGUSR1", "Override the isolation guard until it disengages, as `rosterd guard override` does."),
     ("SIGUSR2", "Validate the configuration and reload HAProxy, as `rosterd reload` does."),
     ("SIGRTMIN", "The same, but only if a file has changed, as `rosterd reload --if-changed` does."),
+    ("SIGRTMIN+1", "Reload, and drop what was set on HAProxy's socket, as `rosterd reload --from-files` does."),
 )
 
 FILES: Final = ("template_file", "config_file", "state_dir", "master_socket", "runtime_socket")

@@ -13,7 +13,7 @@ import click
 from rosterd.cli.queries import ask_status, signal_daemon
 from rosterd.errors import DaemonTooOld, DaemonUnreachable, ReloadFailed, RosterdError
 from rosterd.escaping import escaped
-from rosterd.system.signals import RELOAD, RELOAD_IF_CHANGED
+from rosterd.system.signals import RELOAD, RELOAD_FROM_FILES, RELOAD_IF_CHANGED
 from rosterd_node.shared import advice
 
 if TYPE_CHECKING:
@@ -21,8 +21,11 @@ if TYPE_CHECKING:
 
 POLL_EVERY_S: Final = 0.1
 
+FROM_FILES_SINCE: Final = (0, 13)
+"""The signal would end an older daemon, which may still run after an upgrade of the package."""
 
-def reload(settings_file: Path | None, within_s: float, *, if_changed: bool) -> int:
+
+def reload(settings_file: Path | None, within_s: float, *, if_changed: bool, from_files: bool) -> int:
     """Return 0 if HAProxy has all files, and 1 if an edit is rejected or the reload still waits.
 
     Raises:
@@ -30,11 +33,14 @@ def reload(settings_file: Path | None, within_s: float, *, if_changed: bool) -> 
         DaemonUnreachable: the daemon does not respond, may not be signalled, or has restarted meanwhile.
         DaemonTooOld: the signal would end it.
     """
-    status = request_reload(partial(ask_status, settings_file, limit="1"), within_s, if_changed=if_changed)
+    ask = partial(ask_status, settings_file, limit="1")
+    status = request_reload(ask, within_s, if_changed=if_changed, from_files=from_files)
     return _show_outcome(status)
 
 
-def request_reload(ask: Callable[[], schema.Status], within_s: float, *, if_changed: bool) -> schema.Status:
+def request_reload(
+    ask: Callable[[], schema.Status], within_s: float, *, if_changed: bool, from_files: bool = False
+) -> schema.Status:
     """Signal the daemon whose status `ask` returns, and return the status with the outcome.
 
     Raises what `reload` does, and `RosterdError` if the reload still waits.
@@ -42,7 +48,10 @@ def request_reload(ask: Callable[[], schema.Status], within_s: float, *, if_chan
     before = ask()
     if "requested_reloads" not in before:
         raise DaemonTooOld(f"the running daemon, version {before['version']}, cannot reload on request: restart it")
-    signal_daemon(before["pid"], RELOAD_IF_CHANGED if if_changed else RELOAD)
+    if from_files and tuple(map(int, before["version"].split(".")[:2])) < FROM_FILES_SINCE:
+        raise DaemonTooOld(f"the running daemon, version {before['version']}, lacks --from-files: restart it")
+    plain = RELOAD_IF_CHANGED if if_changed else RELOAD
+    signal_daemon(before["pid"], RELOAD_FROM_FILES if from_files else plain)
     give_up_at = time.monotonic() + within_s
     while True:
         status = ask()

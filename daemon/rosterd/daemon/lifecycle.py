@@ -16,7 +16,7 @@ import structlog
 from rosterd.reconcile.commands import Commands
 from rosterd.reconcile.runner import Runner
 from rosterd.system.sd_notify import Notifier
-from rosterd.system.signals import RELOAD, RELOAD_IF_CHANGED
+from rosterd.system.signals import RELOAD, RELOAD_FROM_FILES, RELOAD_IF_CHANGED
 from rosterd.system.state_writer import StateWriters
 
 log = structlog.get_logger(__name__)
@@ -29,7 +29,7 @@ SECOND_SIGNAL_AFTER_S = 0.5
 def handling_signals(stop: asyncio.Event, commands: Commands) -> Iterator[None]:
     """Handle signals: SIGTERM and SIGINT stop, SIGHUP rereads settings and template, SIGUSR1 overrides the guard.
 
-    Two further signals are those of `rosterd reload`.
+    Three further signals are those of `rosterd reload`.
 
     The handlers are set by Python's `signal` module and not by the event loop: a second SIGTERM or SIGINT ends the
     process even if the loop hangs.
@@ -61,13 +61,14 @@ def handling_signals(stop: asyncio.Event, commands: Commands) -> Iterator[None]:
         signal.SIGUSR1: in_loop(commands.override_guard),
         RELOAD: in_loop(partial(commands.request_reload, is_forced=True)),
         RELOAD_IF_CHANGED: in_loop(partial(commands.request_reload, is_forced=False)),
+        RELOAD_FROM_FILES: in_loop(partial(commands.request_reload, is_forced=True, from_files=True)),
     }
     for number, handler in handlers.items():
         signal.signal(number, handler)
     try:
         yield
     finally:
-        for number in (signal.SIGHUP, signal.SIGUSR1, RELOAD, RELOAD_IF_CHANGED):
+        for number in (signal.SIGHUP, signal.SIGUSR1, RELOAD, RELOAD_IF_CHANGED, RELOAD_FROM_FILES):
             # The process is about to end; its default action for these signals would end it out of order.
             signal.signal(number, signal.SIG_IGN)
 

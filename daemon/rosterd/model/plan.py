@@ -247,13 +247,15 @@ class Reload:
     """Only a new worker can run the desired state; there is always at least one reason.
 
     The actions do not wait for the reload; `waits` are the conditions for the next actions. `lines` are the lines that
-    differ between the new text and the one that HAProxy runs, as far as these are known.
+    differ between the new text and the one that HAProxy runs, as far as these are known. With `from_files`, the
+    reload drops the entries, weights and addresses that were set on HAProxy's socket.
     """
 
     reasons: tuple[Reason, ...]
     actions: tuple[Action, ...] = ()
     waits: tuple[Wait, ...] = ()
     lines: tuple[LineChange, ...] = ()
+    from_files: bool = False
 
     @property
     def kind(self) -> ReasonKind:

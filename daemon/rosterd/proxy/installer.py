@@ -8,7 +8,7 @@ saved as the last good one, so the next start of the daemon compares again and c
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Container, Mapping
+from collections.abc import AsyncIterator, Callable, Container
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -26,14 +26,14 @@ from rosterd.errors import (
     ReloadPostponed,
     StartRefused,
 )
-from rosterd.model import RunningServer, ServerKey
+from rosterd.model import ServerKey
 from rosterd.proxy.config_check import check
 from rosterd.proxy.config_file import ConfigFile, OverwrittenEdit
 from rosterd.proxy.config_text.server_definitions import server_definitions
 from rosterd.proxy.config_text.state_file import late_names_in
 from rosterd.proxy.failure_text import failure_for_log
-from rosterd.proxy.kept_state import LastState, ReloadContext, kept_counters, kept_health
-from rosterd.proxy.name_lookups import NameLookups
+from rosterd.proxy.kept_servers import LastState
+from rosterd.proxy.kept_state import KeptState
 from rosterd.proxy.referenced_files.references import Reference
 from rosterd.proxy.referenced_files.store import Store
 from rosterd.proxy.referenced_files.tracker import FileTracker
@@ -121,13 +121,7 @@ class Installer:
     ) -> None:
         self.file = file
         self.referenced = referenced or FileTracker(Store(file.path, file.state_dir), _no_references, StateWriters())
-        self.members: Container[ServerKey] = ()
-        """An input: the members' servers in the next reload. The manual states of all others are kept by it."""
-        self.polled: Mapping[str, Mapping[str, RunningServer]] = {}
-        """An input: HAProxy's servers at the last poll. The next reload keeps a member's maintenance that is newer."""
-        self.lookups = NameLookups()
-        self._warm: Container[ServerKey] | None = None
-        """Set during a follow-up reload."""
+        self.kept = KeptState(master, file)
         self._checker = checker
         self.master = master
         self._clock = clock
@@ -139,7 +133,7 @@ class Installer:
 
     def recover(self) -> None:
         """Complete what an earlier daemon or the replacement of a container has left: files, and lookups of names."""
-        self.lookups.begin(late_names_in(self.file.read_server_state()))
+        self.kept.lookups.begin(late_names_in(self.file.read_server_state()))
         self.file.recover()
 
     async def reload(
@@ -167,11 +161,11 @@ class Installer:
         self, text: str, max_old_workers: int, *, ends_oldest: bool, warm: Container[ServerKey]
     ) -> Applied:
         """Reload without a new lookup of names. Of the ramps of `slowstart`, only those of the `warm` servers end."""
-        self._warm = warm
+        self.kept.warm = warm
         try:
             return await self.reload(text, max_old_workers, ends_oldest=ends_oldest)
         finally:
-            self._warm = None
+            self.kept.warm = None
 
     async def reload_by(self, aside: str, text: str, max_old_workers: int, *, ends_oldest: bool = False) -> Applied:
         """Reload twice, first to `aside` and then to `text`, so that the second worker opens new listeners.
@@ -234,14 +228,11 @@ class Installer:
         tail = self.master.stderr_tail()
         # The file may be ahead of the worker, as with `reload.on_text = "warn"`.
         good = await asyncio.to_thread(self.file.known_good)
-        context = ReloadContext(good or before or "", self.members, self.polled, self.lookups, self._warm)
         started = self._clock()
         try:
-            async with (
-                kept_health(self.master, self.file, processes, text, context) as last_state,
-                kept_counters(self.master, self.file, processes, text),
-            ):
+            async with self.kept.read_before(processes, good or before or "", text) as kept:
                 proof = await self.master.reload(processes)
+                await self.kept.restore_after(kept, proof)
         except ProxyError as failure:
             await self._restore(before, failure)
             if isinstance(failure, ReloadFailed) and lacks_reason(failure):
@@ -253,7 +244,7 @@ class Installer:
             raise
         reload_s = self._clock() - started
         warnings = tuple(dict.fromkeys((*followed.warnings, *proof.warnings)))  # both often give the same
-        return Applied(proof, warnings, followed.check_s, followed.install_s, reload_s, last_state)
+        return Applied(proof, warnings, followed.check_s, followed.install_s, reload_s, kept.servers)
 
     async def ready_processes(self, max_old_workers: int) -> Processes:
         """Return HAProxy's processes. Raises `ReloadPostponed` while `max_old_workers` old workers still run."""

@@ -1,11 +1,15 @@
-"""Carries the servers' health, the manual states of static servers, and HAProxy's counters over a reload.
+"""The one owner of what a reload keeps: `read_before` asks the old worker, and `restore_after` tells the new one.
 
-Each goes through a file that is written just before the reload and emptied right after it, so that a later start of
-HAProxy reads nothing stale. If that fails, the reload goes ahead: a configuration that never takes effect is worse than
-a server that has to fail its check again.
+| what | how it reaches the new worker | `--from-files` | where |
+|---|---|---|---|
+| health, and the last addresses of host names | the server state file | keeps it | `kept_servers` |
+| manual states of static servers | the server state file | keeps them | `kept_servers` |
+| counters | `stats-file` | keeps them | `kept_counters` |
 
-Counters (`proxy.keep_counters`) use `stats-file`, in which a new worker finds them by `guid`. HAProxy 3.3 has
-`shm-stats-file` for this, but with it 3.4.7 loses the totals of backends.
+A member's state is in its line: see `reconcile/manual`. The replacement of a container has `takeover` instead.
+
+Neither step raises. What cannot be kept is logged, and the reload goes ahead: a configuration that never takes effect
+is worse than a server that has to fail its check again.
 """
 
 from __future__ import annotations
@@ -13,135 +17,51 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Container, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from functools import partial
 
-import structlog
-
-from rosterd.errors import ConfigFileError, ProxyError, ProxyGarbled
 from rosterd.model import RunningServer, ServerKey
 from rosterd.proxy.config_file import ConfigFile
-from rosterd.proxy.config_text.carried_state import CarriedState
-from rosterd.proxy.config_text.environment import after_reload
-from rosterd.proxy.config_text.server_definitions import Configuration
-from rosterd.proxy.config_text.state_file import NO_HEALTH, content_of, reads_server_state
+from rosterd.proxy.kept_counters import kept_counters
+from rosterd.proxy.kept_servers import LastState, ReloadContext, kept_servers
 from rosterd.proxy.name_lookups import NameLookups
-from rosterd.proxy.old_process import read_carried_state, read_environment
-from rosterd.proxy.referenced_files.references import without_copies
-from rosterd.proxy.reload import Master
-from rosterd.proxy.runtime_api.master import Processes, Worker, by_master
-from rosterd.proxy.runtime_api.responses import last_line
-from rosterd.proxy.runtime_api.servers_state import parse_servers_state
-from rosterd.system.event_loop import in_thread
-
-log = structlog.get_logger(__name__)
+from rosterd.proxy.reload import Master, ReloadProof
+from rosterd.proxy.runtime_api.master import Processes
 
 
 @dataclass(frozen=True, slots=True)
-class LastState:
-    """The old worker's servers just before a reload, and how many of them the reload keeps down.
+class Kept:
+    """What `read_before` has found in the old worker."""
 
-    `backends` is None if it did not respond. It is newer than the last poll, which came before the validation.
-    """
-
-    backends: Mapping[str, Mapping[str, RunningServer]] | None
-    kept_down: int
+    servers: LastState
 
 
-@dataclass(frozen=True, slots=True)
-class ReloadContext:
-    """What a reload knows besides its text: the text that HAProxy runs, the members' servers, and what DNS answers.
+class KeptState:
+    """Serves one reload at a time. The public attributes are inputs for the next one."""
 
-    `polled` are HAProxy's servers at the last poll. Only a follow-up reload has `warm`: the servers whose `slowstart`
-    it ends.
-    """
+    def __init__(self, master: Master, file: ConfigFile) -> None:
+        self.members: Container[ServerKey] = ()
+        """The members' servers. All others are static."""
+        self.polled: Mapping[str, Mapping[str, RunningServer]] = {}
+        """HAProxy's servers at the last poll. A member's maintenance that is newer is kept."""
+        self.from_files = False
+        """Drop what was set on the socket, as the table says."""
+        self.warm: Container[ServerKey] | None = None
+        """Only in a follow-up reload: the servers whose `slowstart` it ends."""
+        self.lookups = NameLookups()
+        self._master = master
+        self._file = file
 
-    running_text: str
-    members: Container[ServerKey]
-    polled: Mapping[str, Mapping[str, RunningServer]]
-    lookups: NameLookups
-    warm: Container[ServerKey] | None
+    @asynccontextmanager
+    async def read_before(self, processes: Processes, running_text: str, text: str) -> AsyncIterator[Kept]:
+        """Prepare the reload from `running_text` to the installed `text`, which the caller makes within the block.
 
+        The end of the block removes what was written for that reload, also if it has failed.
+        """
+        context = ReloadContext(running_text, self.members, self.polled, self.lookups, self.warm, self.from_files)
+        async with (
+            kept_servers(self._master, self._file, processes, text, context) as servers,
+            kept_counters(self._master, self._file, processes, text),
+        ):
+            yield Kept(servers)
 
-@asynccontextmanager
-async def kept_health(
-    master: Master, file: ConfigFile, processes: Processes, text: str, context: ReloadContext
-) -> AsyncIterator[LastState]:
-    """Let a reload to `text` start with the running worker's health results; yields that worker's last state.
-
-    `processes` are HAProxy's processes before the reload.
-    """
-    is_read = reads_server_state(text, str(file.server_state))
-    content = NO_HEALTH
-    kept_down = 0
-    backends = None
-    try:
-        if processes.workers and is_read:
-            rows, kept_down, backends = await _carried_state(master, processes.workers[0], text, context)
-            content = content_of(rows.values())
-        elif processes.workers:
-            servers_state = await master.servers_state(processes.workers[0])
-            backends = await in_thread(servers_state.count("\n"), partial(parse_servers_state, servers_state))
-    except ProxyError as error:
-        _log_loss(error)
-    if not is_read:
-        yield LastState(backends, 0)
-        return
-    try:
-        yield LastState(backends, kept_down if _write(file, content) else 0)
-    finally:
-        _write(file, NO_HEALTH)
-
-
-async def _carried_state(master: Master, worker: Worker, text: str, context: ReloadContext) -> CarriedState:
-    ask = partial(master.ask_worker, worker)
-    running_text = without_copies(context.running_text)
-    new_text = without_copies(text)
-    old = Configuration(running_text, await read_environment(ask, running_text, new_text))
-    new = Configuration(new_text, after_reload(running_text, old.environment, new_text))
-    return await read_carried_state(
-        ask, old, new, context.members, lookups=context.lookups, warm=context.warm, polled=context.polled
-    )
-
-
-def _write(file: ConfigFile, content: str) -> bool:
-    try:
-        file.write_server_state(content)
-    except ConfigFileError as error:
-        _log_loss(error)
-        return False
-    return True
-
-
-def _log_loss(error: ProxyError) -> None:
-    log.warning(
-        "reload.health_lost",
-        error=str(error),
-        effect="servers that are down may get requests until their first check after the reload has failed, "
-        "and static servers lose their manual states",
-    )
-
-
-DUMP_COUNTERS = "dump stats-file"
-_FIRST_WORD = "#fe"
-
-
-@asynccontextmanager
-async def kept_counters(master: Master, file: ConfigFile, processes: Processes, text: str) -> AsyncIterator[None]:
-    """Let a reload to `text` start with the running worker's counters; `processes` are those before the reload."""
-    if not file.reads_counters(text) or not processes.workers:
-        yield
-        return
-    try:
-        counters = await master.socket.ask(by_master(DUMP_COUNTERS, processes.workers[0].pid))
-        if not counters.startswith(_FIRST_WORD):
-            raise ProxyGarbled(f"HAProxy's answer to '{DUMP_COUNTERS}' has no counters: {last_line(counters)[:200]!r}")
-        file.write_counters(counters)
-    except ProxyError as error:
-        log.warning("reload.counters_lost", error=str(error), effect="HAProxy's counters begin at zero")
-    try:
-        yield
-    finally:
-        try:
-            file.write_counters("")
-        except ConfigFileError as error:
-            log.warning("reload.counters_lost", error=str(error), effect="the next start of HAProxy continues them")
+    async def restore_after(self, kept: Kept, proof: ReloadProof) -> None:
+        """Give the proven worker what it could not read at its start. Call this within the block of `read_before`."""

@@ -334,9 +334,9 @@ class ControlLoop:
         )
         self.live_edit = LiveEdit(installer.file, deps.runtime)
         self.follow_ups = FollowUpReloads(
-            lookups=installer.lookups,
+            lookups=installer.kept.lookups,
             master=installer.master,
-            members=lambda: installer.members,
+            members=lambda: installer.kept.members,
             server_state=installer.file.server_state,
             disk=self.disk,
             worker_limit=self.worker_limit,

@@ -32,8 +32,8 @@ class Commands:
         self.certificates.retry()
         self.wakeup.wake("file")
 
-    def request_reload(self, *, is_forced: bool) -> None:
-        self.file_reloads.request(is_forced=is_forced)
+    def request_reload(self, *, is_forced: bool, from_files: bool = False) -> None:
+        self.file_reloads.request(is_forced=is_forced, from_files=from_files)
         self.verdicts.on_edit()
         self.wakeup.wake("operator")
 

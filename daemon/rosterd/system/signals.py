@@ -7,3 +7,4 @@ from typing import Final
 
 RELOAD: Final = int(signal.SIGUSR2)
 RELOAD_IF_CHANGED: Final = int(signal.SIGRTMIN)
+RELOAD_FROM_FILES: Final = int(signal.SIGRTMIN) + 1

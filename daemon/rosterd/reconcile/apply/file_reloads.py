@@ -47,6 +47,7 @@ class _Request:
 
     is_forced: bool
     reloads: int
+    from_files: bool
 
 
 class FileReloads:
@@ -105,10 +106,11 @@ class FileReloads:
 
         await self._watch.run(on_change)
 
-    def request(self, *, is_forced: bool) -> None:
+    def request(self, *, is_forced: bool, from_files: bool = False) -> None:
         """Ask for a reload that does not wait for the minute; unless `is_forced`, only if a file has changed."""
         was_forced = self._request is not None and self._request.is_forced
-        self._request = _Request(is_forced or was_forced, self._history.succeeded)
+        was_from_files = self._request is not None and self._request.from_files
+        self._request = _Request(is_forced or was_forced, self._history.succeeded, from_files or was_from_files)
         self._requests = replace(self._requests, received=self._requests.received + 1)
         self._edits.read_anyway()
 
@@ -250,7 +252,7 @@ class FileReloads:
         await tracker.read_all()
         if not await self._learn_worker(running):
             return None
-        has_reloaded = self._history.succeeded > request.reloads
+        has_reloaded = self._history.succeeded > request.reloads and not request.from_files  # others keep everything
         if not tracker.changed and (has_reloaded or not request.is_forced):
             error = self._rejections()
             outcome = "reloaded" if has_reloaded else "unchanged"
@@ -261,7 +263,8 @@ class FileReloads:
             return None
         tracker.retry_rejected()
         self._answering = number
-        return Reload((Reason(ReasonKind.REQUESTED, "requested by an operator"), *self._reasons()))
+        detail = "requested by an operator, from the files" if request.from_files else "requested by an operator"
+        return Reload((Reason(ReasonKind.REQUESTED, detail), *self._reasons()), from_files=request.from_files)
 
     def _reasons(self) -> tuple[Reason, ...]:
         return tuple(Reason(ReasonKind.FILE, f"{name} has changed") for name in self._tracker.loadable)

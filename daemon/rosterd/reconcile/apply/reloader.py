@@ -117,8 +117,10 @@ class Reloader:
     async def _load(self, plan: Reload, outcome: Outcome) -> Applied | None:
         """Have HAProxy load the configuration; None if that fails. Raises `ReloadPostponed`."""
         contents = outcome.desired.contents
-        self.installer.members = contents.options if contents else ()
-        self.installer.polled = self.haproxy.running.backends if self.haproxy.running else {}
+        kept = self.installer.kept
+        kept.members = contents.options if contents else ()
+        kept.polled = self.haproxy.running.backends if self.haproxy.running else {}
+        kept.from_files = plan.from_files
         temporary = None
         if self.observer.silence.has_lost_socket:
             temporary = await self.renderer.configuration(outcome.revision, outcome.temporary_variables())
