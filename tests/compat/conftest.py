@@ -3,7 +3,7 @@ from functools import partial
 import pytest
 
 from testbed.releases import installed_in
-from tests.compat.releases import COMMITS, install
+from tests.compat.releases import LAST, install
 from tests.support.clean_environment import clean_environment
 from tests.support.once import filled_once
 
@@ -20,9 +20,9 @@ def installed(pytestconfig):
     return lambda commit: installed_in(filled_once(pytestconfig, f"release-{commit}", partial(install, commit)))
 
 
-@pytest.fixture(params=COMMITS)
-def commit(request):
-    return request.param
+@pytest.fixture
+def commit():
+    return LAST
 
 
 @pytest.fixture

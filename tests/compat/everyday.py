@@ -2,7 +2,7 @@
 
     python -m tests.compat.everyday COMMIT > tests/compat/exit-codes/COMMIT.txt
 
-records a release, as root: its own commands with its own daemon. Record all releases again after adding a command.
+records a release, as root: its own commands with its own daemon. Record it again after adding a command.
 A line is `CODE SCENE: COMMAND`. Commands that the release does not have are left out.
 """
 
@@ -14,7 +14,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from rosterd_node.member.join_token import Token, encode
-from tests.compat.releases import ShippedBalancer, install
+from tests.compat.releases import LAST, ShippedBalancer, install
 from tests.support.clean_environment import clean_environment
 from tests.support.node_machine import KEY, node_machine
 
@@ -103,8 +103,8 @@ leave --force
 """The node is the last one of its service."""
 
 
-def recorded_codes(commit):
-    lines = (RECORDS / f"{commit}.txt").read_text(encoding="utf-8").splitlines()
+def recorded_codes():
+    lines = (RECORDS / f"{LAST}.txt").read_text(encoding="utf-8").splitlines()
     return {step: int(code) for code, _, step in (line.partition(" ") for line in lines)}
 
 
@@ -179,8 +179,7 @@ def on_node(directory, release, beside=None, only=None):
 def record(commit):
     with clean_environment(), tempfile.TemporaryDirectory() as folder:
         release = install(commit, Path(folder, "release"))
-        has_node_command = (release.tree / "haproxy" / "node" / "node_command.py").exists()
-        for script in (on_balancer, on_node) if has_node_command else (on_balancer,):
+        for script in (on_balancer, on_node):
             for step, (code, _) in script(Path(tempfile.mkdtemp(dir=folder)), release).items():
                 if code != WRONG_USAGE:
                     yield f"{code} {step}\n"

@@ -16,7 +16,7 @@ from rosterd.system.state_writer import StateWriters
 from rosterd_node.member import join_token
 from testbed import forked_rosterd
 from tests.compat import interface
-from tests.compat.releases import COMMITS, PRESENT, TREE, V0_1, V0_1B, V0_2, ShippedBalancer, recorded, sparing
+from tests.compat.releases import IN_ORDER, LAST, PRESENT, TREE, V0_1, V0_1B, V0_2, ShippedBalancer, recorded_interface, sparing
 from tests.support.certificate import Certificate
 
 MEMBERS = [
@@ -24,11 +24,11 @@ MEMBERS = [
     for number, tags in enumerate([{}, {"port": "81"}, {"weight": "7"}, {"state": "drain"}, {"state": "maint"}], 1)
 ]
 
-each_release = pytest.mark.parametrize("commit", sparing(COMMITS, also=V0_1))
+each_release = pytest.mark.parametrize("commit", sparing(IN_ORDER, also=V0_1))
 
 
-def test_recorded_interface_is_that_of_the_release(commit, release):
-    assert set(release.python(interface.__file__, release.tree).splitlines()) == recorded(commit)
+def test_recorded_interface_is_that_of_the_release(release):
+    assert set(release.python(interface.__file__, release.tree).splitlines()) == recorded_interface()
 
 
 @each_release
@@ -64,7 +64,7 @@ def test_daemon_starts_from_the_last_good_template_of_the_other_version(tmp_path
     with ShippedBalancer(tmp_path, release) as balancer:
         balancer.start()
         kept = tmp_path / "last-good.cfg.j2"
-        for following in (PRESENT, release):
+        for following in (PRESENT, release) if commit == LAST else (PRESENT,):
             comment = f"# before {following.tree}"
             added = f"{comment}\n"
             if commit not in {V0_1, V0_1B, V0_2}:
@@ -77,7 +77,7 @@ def test_daemon_starts_from_the_last_good_template_of_the_other_version(tmp_path
 
 
 @pytest.mark.stored_data
-def test_kept_template_with_included_files_is_read_in_both_directions(tmp_path, installed):
+def test_kept_template_with_included_files_is_read(tmp_path, installed):
     template = Template("t", "{% include 'a' %}", (Part("a", "global\n", "a"),))
     start = (
         "import asyncio, pathlib; from rosterd.config.good_template import GoodTemplate; "
@@ -85,18 +85,13 @@ def test_kept_template_with_included_files_is_read_in_both_directions(tmp_path, 
     )
     installed(V0_1B).python("-c", f"{start}; asyncio.run(good.keep({template!r}))")
     assert read_good_template(tmp_path) == template
-    (tmp_path / "last-good.cfg.j2").unlink()
-    asyncio.run(GoodTemplate(tmp_path, StateWriters()).keep(template))
-    assert installed(V0_1B).python("-c", f"{start}; print(good.read() == {template!r})") == "True\n"
 
 
-def test_join_tokens_are_read_in_both_directions(installed):
+def test_join_token_of_a_release_is_read(installed):
     fields = ("192.0.2.1", "[2001:db8::1]:7946"), "A" * 43 + "=", 2_000_000_000
     start = f"from haproxy.node.join_token import *; token = Token{fields!r}"
     old = installed(V0_1B).python("-c", f"{start}; print(encode(token))")
     assert join_token.decode(old, 0) == join_token.Token(*fields)
-    new = join_token.encode(join_token.Token(*fields))
-    assert installed(V0_1B).python("-c", f"{start}; print(decode({new!r}, 0) == token)") == "True\n"
 
 
 @pytest.mark.parametrize(("content", "cause"), [("2\n", "has format version 2"), ("two", "'two'")])

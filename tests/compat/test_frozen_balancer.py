@@ -26,7 +26,7 @@ from testbed.receivers import webhook
 from testbed.serf_agent import SerfAgent
 from tests.compat.freeze_balancer import PREPARE_CONTAINER, ROTATED_KEY, WITH_OWN_SERVER, container_environ
 from tests.compat.frozen_engine import FROZEN, lost_in
-from tests.compat.releases import V0_8, V0_9, V0_10, V0_11, V0_12, since
+from tests.compat.releases import LAST, V0_8, V0_9, V0_10, V0_11, V0_12, since
 from tests.support.balancer_agent import balancer_agent, members_of
 from tests.support.node_machine import KEY
 
@@ -53,16 +53,9 @@ store.write(store.read())
 
 READ_GUARD = """
 import pathlib, sys
-from rosterd import __version__
-if __version__ in ("0.10.0", "0.11.0"):
-    from rosterd.reconcile.guard_file import GuardFile
-else:
-    from rosterd.reconcile.decide.guard_file import GuardFile
-arguments = [pathlib.Path(sys.argv[1])]
-if __version__ != "0.10.0":
-    from rosterd.system.state_writer import StateWriters
-    arguments.append(StateWriters())
-print(*sorted(GuardFile(*arguments).read()))
+from rosterd.reconcile.decide.guard_file import GuardFile
+from rosterd.system.state_writer import StateWriters
+print(*sorted(GuardFile(pathlib.Path(sys.argv[1]), StateWriters()).read()))
 """
 
 
@@ -76,15 +69,16 @@ def id_of(url):
 
 @each_record
 @pytest.mark.stored_data
-def test_messages_open_whole_after_an_upgrade_and_after_a_rollback(tmp_path, commit, release):
+def test_messages_open_whole_after_an_upgrade_and_after_a_rollback(tmp_path, commit, installed):
     file, store = Path(shutil.copy(FROZEN / commit / "messages.json", tmp_path)), Store(tmp_path, tmp_path)
     before, urls = json.loads(file.read_bytes()), json.loads(recorded(commit, "receivers.json"))
     stored = store.read()
     assert list(stored.outboxes) == [id_of(urls["working"]), id_of(urls["failing"])]
     store.write(stored)
     assert lost_in(json.loads(file.read_bytes()), before) == []
-    release.python("-c", REWRITE_MESSAGES, tmp_path, tmp_path)
-    assert json.loads(file.read_bytes()) == before
+    if commit == LAST:
+        installed(LAST).python("-c", REWRITE_MESSAGES, tmp_path, tmp_path)
+        assert json.loads(file.read_bytes()) == before
 
 
 @each_record
@@ -165,12 +159,13 @@ def test_only_the_own_servers_of_a_stored_configuration_serve_at_a_start(tmp_pat
 
 @since_0_9
 @pytest.mark.stored_data
-def test_rotated_key_outlives_an_upgrade_and_a_rollback(tmp_path, commit, release):
+def test_rotated_key_outlives_an_upgrade_and_a_rollback(tmp_path, commit, installed):
     for name in ("keyring", "keyring.secret-digest"):
         shutil.copy(FROZEN / commit / name, tmp_path)
     of_agent = Path(container.prepare(container_environ(tmp_path, KEY))["SERF_KEYRING_FILE"])
     assert json.loads(of_agent.read_bytes()) == [ROTATED_KEY]
-    release.python("-c", PREPARE_CONTAINER, json.dumps(container_environ(tmp_path, KEY)))
+    if commit == LAST:
+        installed(LAST).python("-c", PREPARE_CONTAINER, json.dumps(container_environ(tmp_path, KEY)))
     assert json.loads((tmp_path / "keyring").read_bytes()) == [ROTATED_KEY]
 
 
@@ -179,14 +174,15 @@ def test_rotated_key_outlives_an_upgrade_and_a_rollback(tmp_path, commit, releas
 
 @since_0_10
 @pytest.mark.stored_data
-def test_written_off_machines_outlive_an_upgrade_and_a_rollback(tmp_path, commit, release):
+def test_written_off_machines_outlive_an_upgrade_and_a_rollback(tmp_path, commit, installed):
     file = Path(shutil.copy(FROZEN / commit / "guard.json", tmp_path))
     written_off = GuardFile(tmp_path, StateWriters()).read()
     assert written_off == {("nodes", "web2")}
     file.unlink()
     asyncio.run(GuardFile(tmp_path, StateWriters()).save(written_off))
     assert lost_in(json.loads(file.read_bytes()), json.loads(recorded(commit, "guard.json"))) == []
-    assert release.python("-c", READ_GUARD, tmp_path) == "('nodes', 'web2')\n"
+    if commit == LAST:
+        assert installed(LAST).python("-c", READ_GUARD, tmp_path) == "('nodes', 'web2')\n"
 
 
 @since_0_10

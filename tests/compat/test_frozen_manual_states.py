@@ -8,7 +8,7 @@ import pytest
 from rosterd.model import AdminState
 from tests.compat.freeze_balancer import open_request, prepare_for_absences
 from tests.compat.frozen_engine import FROZEN, lost_in
-from tests.compat.releases import PRESENT, V0_10, V0_11, ShippedBalancer, since, sparing
+from tests.compat.releases import LAST, PRESENT, V0_10, V0_11, ShippedBalancer, since, sparing
 
 pytestmark = pytest.mark.stored_data
 
@@ -132,6 +132,8 @@ def test_away_servers_outlive_an_upgrade_and_a_rollback(tmp_path, commit, releas
             with request.getresponse() as response:
                 assert response.status == 200
         check_whole(balancer, PRESENT, before, (web0, web3))
+        if commit != LAST:
+            return
 
         # The release takes this for an operator's act only if it knows the worker in the file as the running one.
         assert balancer.daemon.end() == 0

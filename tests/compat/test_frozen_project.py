@@ -27,29 +27,19 @@ from rosterd_ctl.state.history_format import parse_history, text_of
 from rosterd_ctl.state.survey import survey
 from rosterd_node.hosts.config import read_stored
 from tests.compat.frozen_engine import CHECKOUT, FROZEN, Record, content_of, frozen_engine, lost_in
-from tests.compat.releases import PRESENT, V0_5, V0_6, V0_7, V0_8, V0_9, V0_10, V0_11, V0_12, since, sparing
+from tests.compat.releases import LAST, PRESENT, V0_5, V0_6, V0_7, V0_8, V0_9, V0_10, V0_11, V0_12, since, sparing
 from tests.support.plans import CheckedPlan
 
 pytestmark = pytest.mark.stored_data
 
 HOSTS = {"ssh://web1": "web1", "ssh://web2": "web2"}
 WIKI = "/var/lib/rosterctl/projects/wiki"
-HISTORY_IMPORTS = {
-    V0_5: "from rosterd_ctl.history import history_in, text_of",
-    V0_6: "from rosterd_ctl.release.stored import history_in, text_of",
-    V0_7: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
-    V0_8: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
-    V0_9: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
-    V0_10: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
-    V0_11: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
-    V0_12: "from rosterd_ctl.state.history_format import parse_history as history_in, text_of",
-}
 
 REWRITE_AS_RELEASED = """
 import pathlib, sys
-{imports}
+from rosterd_ctl.state.history_format import parse_history, text_of
 for file in map(pathlib.Path, sys.argv[1:]):
-    file.write_text(text_of(history_in(file.read_bytes(), file.name)), "utf-8")
+    file.write_text(text_of(parse_history(file.read_bytes(), file.name)), "utf-8")
 """
 
 ADD_LATE_COPY = """
@@ -178,6 +168,7 @@ def test_restart_creates_the_same_containers(states, history):
             assert (labels[DIGEST], labels.get(DETAILS)) == (container.labels[DIGEST], container.labels.get(DETAILS))
 
 
+@pytest.mark.parametrize("record", [LAST], indirect=True)
 def test_released_client_reads_each_outcome_and_drops_nothing(tmp_path, installed, record, engines, states, history):
     """It drops the fields that it does not know, so new facts belong into another file."""
     plan = CheckedPlan(request_of(record / "compose.json", FROZEN / "project", engines), states, history)
@@ -187,7 +178,7 @@ def test_released_client_reads_each_outcome_and_drops_nothing(tmp_path, installe
         file = tmp_path / outcome
         written[file] = text_of(history.begun(release, plan.definitions.placement.layout))
         file.write_text(written[file], encoding="utf-8")
-    installed(record.name).python("-c", REWRITE_AS_RELEASED.format(imports=HISTORY_IMPORTS[record.name]), *written)
+    installed(record.name).python("-c", REWRITE_AS_RELEASED, *written)
     for file, text in written.items():
         assert json.loads(file.read_bytes()) == json.loads(text)
 
@@ -212,7 +203,7 @@ def test_printed_history_keeps_its_fields(tmp_path, record, engines):
         ("leave --on {web1} --on {web2}", 2),
     ],
 )
-@pytest.mark.parametrize("record", sparing(since(V0_5)), indirect=True)
+@pytest.mark.parametrize("record", [LAST], indirect=True)
 def test_exit_codes_stay(tmp_path, installed, record, engines, arguments, exit_code):
     """tests/e2e/test_upgrade.py has the commands that change something."""
     for release in (installed(record.name), PRESENT):

@@ -4,17 +4,7 @@ import json
 
 import pytest
 
-from tests.compat.releases import (
-    COMMITS,
-    PRESENT,
-    V0_1B,
-    V0_3,
-    V0_4,
-    ShippedBalancer,
-    since,
-    sparing,
-)
-from tests.support.deploying import Run, Site, visitors
+from tests.compat.releases import PRESENT, ShippedBalancer
 
 
 def takes_traffic(balancer, node):
@@ -42,18 +32,15 @@ def wait_state(balancer, node, state):
     balancer.until(lambda: balancer.daemon.server(node.name)["state"] == state, state)
 
 
-def test_new_balancer_drains_the_nodes_of_all_releases(tmp_path, installed):
-    check_states(tmp_path, PRESENT, map(installed, COMMITS))
+def test_new_balancer_drains_a_node_of_the_release(tmp_path, release):
+    check_states(tmp_path, PRESENT, [release])
 
 
-@pytest.mark.parametrize("commit", sparing(since(V0_1B)))  # the first release's query names no node
-def test_balancer_of_a_release_drains_a_new_node(tmp_path, release):
+def test_balancer_of_the_release_drains_a_new_node(tmp_path, release):
     check_states(tmp_path, release, [PRESENT])
 
 
-@pytest.mark.parametrize("commit", sparing([V0_1B, *since(V0_4)]))
 def test_balancers_of_two_releases_respond_to_each_other(tmp_path_factory, installed, commit):
-    """The first release has no queries between balancers."""
     earlier = installed(commit)
     with (
         ShippedBalancer(tmp_path_factory.mktemp("b"), earlier) as old,
@@ -75,30 +62,3 @@ def test_balancers_of_two_releases_respond_to_each_other(tmp_path_factory, insta
             balancer.succeed(release, "ready", nodes[0].name, "--timeout", "30")
             for each in (old, new):
                 each.wait_served(*nodes)
-
-
-@pytest.mark.release  # a live run with 0.3.0
-def test_deploy_goes_on_beside_a_balancer_without_the_switch(tmp_path_factory, installed):
-    with (
-        ShippedBalancer(tmp_path_factory.mktemp("b"), installed(V0_3)) as old,
-        ShippedBalancer(tmp_path_factory.mktemp("b"), PRESENT) as new,
-    ):
-        old.agent.join = (new.agent.gossip,)
-        new.start()
-        old.start()
-        site = Site(new)
-        first = site.start("1")
-        for balancer in (old, new):
-            balancer.until(lambda each=balancer: takes_traffic(each, first) and each.get()[0] == 200, "the site")
-
-        with visitors([old, new], ["GET /"]):
-            assert Run(site, "bad", {"GET .*": 500}, ["--watch=30"]).finish() == 1
-        assert list(site.containers.values()) == [first]
-
-        with visitors([old, new], ["GET /"]) as answers:
-            run = Run(site, "2")
-            assert run.finish() == 0, run.messages
-        assert "older than 0.4.0" in run.messages
-        assert "not all are drained" not in run.messages
-        assert list(site.containers.values()) == run.started
-        assert {answer.status for answer in answers} == {200}

@@ -9,7 +9,7 @@ import shutil
 
 import pytest
 
-from tests.compat.releases import LAST, PRESENT, V0_1, V0_1B, V0_2, output_of
+from tests.compat.releases import IN_ORDER, LAST, PRESENT, V0_1, V0_1B, V0_2, output_of
 
 NAMES = SETTINGS, TEMPLATE, PAGE = "rosterd.toml", "haproxy.cfg.j2", "errors/503.http"
 NEW = "# new\n"
@@ -85,6 +85,7 @@ def root(tmp_path):
 
 
 @pytest.mark.parametrize("edited", [(), (SETTINGS,), NAMES], ids=["no edit", "settings edited", "all edited"])
+@pytest.mark.parametrize("commit", IN_ORDER)
 def test_settings_and_edits_stay_in_upgrades_and_rollbacks(root, commit, release, edited):
     root.install_release(release)
     root.edit(*edited)
@@ -97,26 +98,10 @@ def test_settings_and_edits_stay_in_upgrades_and_rollbacks(root, commit, release
         root.install_present("99", "# newer\n")
         assert root.files() == shipped(PRESENT, "# newer\n") | staying
         assert (root.etc / TEMPLATE).stat().st_mode & 0o777 == 0o640
-        if commit == V0_1:
+        if commit != LAST:
             break
         root.install_release(release)
         assert root.files() == before
-        has_conffiles = commit in {V0_1B, V0_2}
-        assert (root.path / "var/lib/rosterd-package").exists() != has_conffiles
-
-
-@pytest.mark.parametrize("commit", [V0_2])
-def test_release_gets_its_own_files_after_a_first_installation_or_a_removal(root, release):
-    root.install_present()
-    assert root.files() == shipped(PRESENT, NEW)
-    root.install_release(release)
-    assert root.files() == shipped(release)
-    for _ in range(2):
-        root.install_present()
-        assert root.files()[TEMPLATE].endswith(NEW)
-        root.dpkg("--remove", "rosterd")
-    root.install_release(release)
-    assert root.files() == shipped(release)
 
 
 def test_edited_linked_and_deleted_files_stay_so(root):

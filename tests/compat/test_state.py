@@ -1,4 +1,7 @@
-"""What a release keeps in the state directory, from 0.3.0 on, is read by the present tree, and the other way round."""
+"""What a release keeps in the state directory, from 0.3.0 on, is read by the present tree.
+
+The last release also reads what the present tree keeps.
+"""
 
 import io
 from contextlib import redirect_stdout
@@ -7,7 +10,7 @@ import pytest
 
 from rosterd_node.shared.declaration import with_protected_mark
 from testbed.authority import authority
-from tests.compat.releases import PRESENT, V0_3, ShippedBalancer, since, sparing
+from tests.compat.releases import LAST, PRESENT, V0_3, ShippedBalancer, since, sparing
 
 WITH_STATE = sparing(since(V0_3), also=V0_3)
 
@@ -77,15 +80,21 @@ def output_of(release, program):
     return output.getvalue()
 
 
-@pytest.mark.parametrize("is_upgrade", [True, False], ids=["upgrade", "rollback"])
 @pytest.mark.parametrize("commit", WITH_STATE)
 @pytest.mark.stored_data
-def test_acme_files_and_canary_rollbacks_are_read_whole(tmp_path, commit, release, is_upgrade):
+def test_acme_files_and_canary_rollbacks_are_read_whole(tmp_path, commit, release):
+    check_stores(tmp_path, release, PRESENT, SPENT_IN_TIMES if commit == V0_3 else SPENT_IN_BUDGETS)
+
+
+@pytest.mark.stored_data
+def test_acme_files_and_canary_rollbacks_are_read_whole_after_a_rollback(tmp_path, release):
+    check_stores(tmp_path, PRESENT, release, SPENT_IN_BUDGETS)
+
+
+def check_stores(tmp_path, writer, reader, spent):
     """They need a CA and failing requests, so each version's own code for these files is run without its daemon."""
-    writer, reader = (release, PRESENT) if is_upgrade else (PRESENT, release)
     (tmp_path / "bundle").write_bytes(authority().issue("a.test").bundle)
     stores = STORES.format(folder=str(tmp_path))
-    spent = SPENT_IN_TIMES if is_upgrade and commit == V0_3 else SPENT_IN_BUDGETS
     written = output_of(writer, stores + spent + WRITE + READ)
     assert output_of(reader, stores + READ) == written
     output_of(PRESENT, stores + SPENT_IN_BUDGETS + HAS_SPENT)
@@ -93,7 +102,7 @@ def test_acme_files_and_canary_rollbacks_are_read_whole(tmp_path, commit, releas
 
 @pytest.mark.parametrize("commit", WITH_STATE)
 @pytest.mark.stored_data
-def test_declared_services_maintenance_and_overrides_outlive_upgrade_and_rollback(tmp_path_factory, release):
+def test_declared_services_maintenance_and_overrides_outlive_upgrade_and_rollback(tmp_path_factory, commit, release):
     """The members have gone and the override file is broken, so only the stored files can tell what to serve."""
     directory = tmp_path_factory.mktemp("b")
     overrides = directory / "overrides.toml"
@@ -102,7 +111,8 @@ def test_declared_services_maintenance_and_overrides_outlive_upgrade_and_rollbac
         overrides.write_text(OVERRIDES)
         balancer.start()
         closed = []
-        for role, writer, reader in (("shop", release, PRESENT), ("blog", PRESENT, release)):
+        upgrade, rollback = ("shop", release, PRESENT), ("blog", PRESENT, release)
+        for role, writer, reader in (upgrade, rollback) if commit == LAST else (upgrade,):
             overrides.write_text(OVERRIDES.replace("overrides", role))
             node = balancer.add_web(role=role, hosts=f"{role}.apps.test", paths="/a", strip_path="true", check="/up")
             balancer.until(lambda role=role: response(balancer, role) == (200, role), "the site")
@@ -126,44 +136,3 @@ def test_declared_services_maintenance_and_overrides_outlive_upgrade_and_rollbac
 def response(balancer, role):
     status, _, headers = balancer.get(f"{role}.apps.test", "/a")
     return status, headers.get("x-from")
-
-
-@pytest.mark.parametrize("commit", [V0_3])  # the last one that knew no such tags
-def test_site_that_its_tags_protect_is_not_open_after_a_rollback_or_on_an_older_balancer(tmp_path_factory, release):
-    directory = tmp_path_factory.mktemp("b")
-    overrides = directory / "overrides.toml"
-    protections = {
-        "allow": {"allow": "10.0.0.0/8"},
-        "further": {"admin.hosts": "further.apps.test", "admin.paths": "/a", "admin.allow": "10.0.0.0/8"},
-        "rules": {"rules": "office"},
-    }
-
-    def add(role, tags):
-        balancer.add_web(**with_protected_mark({"role": role, "hosts": f"{role}.apps.test", **tags}))
-
-    with ShippedBalancer(directory, release) as balancer:
-        balancer.daemon.program = PRESENT.program
-        balancer.daemon.environ["ROSTERD_OVERRIDES"] = str(overrides)
-        overrides.write_text(OVERRIDES + '[rules.office]\nallow = ["10.0.0.0/8"]\n')
-        balancer.start()
-        add("open", {"compress": "true", "redirect_from": "www.apps.test"})
-        for role, tags in protections.items():
-            add(role, tags)
-            balancer.until(lambda role=role: response(balancer, role)[0] == 403, "the protection")
-        balancer.wait_converged()
-
-        balancer.daemon.end()
-        overrides.write_text(OVERRIDES)
-        balancer.daemon.program = release.program
-        balancer.daemon.start()
-        add("late", protections["allow"])
-        balancer.daemon.wait_event("declaration.refused", service="late")
-        balancer.wait_converged()
-        assert {role: response(balancer, role)[0] for role in (*protections, "late")} == dict.fromkeys(
-            (*protections, "late"), 404
-        )
-        assert response(balancer, "open")[0] == 200
-        assert not balancer.daemon.events("claims.backup_failed")
-
-        balancer.switch_to(PRESENT)
-        balancer.until(lambda: response(balancer, "late")[0] == 403, "the protection after the upgrade")

@@ -1,4 +1,4 @@
-"""Each release runs with its own shipped files, is upgraded under load, and is rolled back."""
+"""Each release runs with its own shipped files, and is upgraded under load. The last one is also rolled back."""
 
 import json
 import subprocess
@@ -10,10 +10,9 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from rosterd import __version__
 from testbed.balancer import ADMIN_PORT, PROGRAM
-from tests.compat.releases import COMMITS, PRESENT, RUNTIME_PORT, V0_1, V0_1B, V0_2, ShippedBalancer, sparing
+from tests.compat.releases import IN_ORDER, LAST, PRESENT, RUNTIME_PORT, V0_1, V0_2, ShippedBalancer, sparing
 from tests.support.certificate import Certificate
 
-TOO_OLD = 7
 # With Debian 12's Python, the third release refuses every certificate.
 WITHOUT_HTTPS = {V0_1, V0_2} if sys.version_info < (3, 11, 5) else {V0_1}
 
@@ -41,7 +40,7 @@ def served(balancer):
     return fields | {
         f"{each.name} {sorted(each.labels.items() - {('version', each.labels.get('version'))})}"
         for each in samples
-        if "le" not in each.labels and each.name != "rosterd_loop_lag_seconds"
+        if "le" not in each.labels
     }
 
 
@@ -60,8 +59,7 @@ def serve_https(balancer, folder):
     return status
 
 
-def check_new_commands(balancer, commit, release, node):
-    """The commands that an upgrade needs work with the old daemon; the others may name the version that they need."""
+def check_new_commands(balancer, release, node):
     assert balancer.command(PRESENT, "plan").stdout.startswith(("nothing", "reload"))
     assert node.name in balancer.succeed(PRESENT, "render")
     assert node.name in balancer.succeed(PRESENT, "members")
@@ -71,17 +69,13 @@ def check_new_commands(balancer, commit, release, node):
         balancer.succeed(PRESENT, state, node.name, "--timeout", "30")
     balancer.wait_served(node)
     for arguments in [("status",), ("top", "-n", "1"), ("explain", node.name), ("balancers",)]:
-        done = balancer.command(PRESENT, *arguments)
-        may_be_too_old = commit in {V0_1, V0_1B}
-        is_refused = may_be_too_old and done.returncode == TOO_OLD and f"needs version {__version__}" in done.stderr
-        assert (done.returncode == 0 or is_refused) and "Traceback" not in done.stderr, (arguments, done.stderr)  # noqa: PT018
-    failed = balancer.command(PRESENT, "members", "--state", "failed")
-    assert (failed.returncode, node.name in failed.stdout) == (TOO_OLD if commit == V0_1 else 0, False)
+        balancer.succeed(PRESENT, *arguments)
+    assert node.name not in balancer.succeed(PRESENT, "members", "--state", "failed")
 
 
-def check_old_commands(balancer, commit, release, node):
-    later = [] if commit == V0_1 else [("explain", node.name), ("balancers",), ("status", "--unhealthy")]
-    for arguments in [("members",), ("events",), ("status",), ("top", "-n", "1"), ("render",), *later]:
+def check_old_commands(balancer, release, node):
+    views = ("members",), ("events",), ("status",), ("status", "--unhealthy"), ("top", "-n", "1"), ("balancers",)
+    for arguments in [*views, ("render",), ("explain", node.name)]:
         balancer.succeed(release, *arguments)
     assert balancer.command(release, "plan").stdout.startswith(("nothing", "reload"))
 
@@ -112,7 +106,7 @@ def check_recording(balancer, writer, reader):
     assert json.loads(done.stdout)["decisions"] == recording.count("\n") - 1 > 2
 
 
-@pytest.mark.parametrize("commit", sparing(COMMITS))
+@pytest.mark.parametrize("commit", sparing(IN_ORDER))
 def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path_factory, commit, release):
     with ShippedBalancer(tmp_path_factory.mktemp("b"), release) as balancer:
         https = serve_https(balancer, tmp_path_factory.mktemp("tls")) if commit not in WITHOUT_HTTPS else None
@@ -135,7 +129,8 @@ def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path
 
         with balancer.traffic(rate=50) as load:
             balancer.succeed(PRESENT, "check")
-            check_new_commands(balancer, commit, release, nodes[0])
+            if commit == LAST:
+                check_new_commands(balancer, release, nodes[0])
             if commit != V0_1:
                 check_recording(balancer, release, PRESENT)
 
@@ -145,16 +140,15 @@ def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path
             assert balancer.daemon.status()["version"] == __version__
             assert balancer.daemon.status()["reloads"] <= 1
             check_serving()
-            assert sorted(offered - served(balancer) - WITHDRAWN) == []
             check_old_names(balancer, commit, mark, was_noted)
-            check_old_commands(balancer, commit, release, nodes[0])
-            if commit != V0_1:
+            if commit == LAST:
+                assert sorted(offered - served(balancer) - WITHDRAWN) == []
+                check_old_commands(balancer, release, nodes[0])
                 check_recording(balancer, PRESENT, release)
 
-            balancer.switch_to(release)
-            assert balancer.daemon.status()["version"] == release.version
-            check_serving()
-            if commit != V0_1:
+                balancer.switch_to(release)
+                assert balancer.daemon.status()["version"] == release.version
+                check_serving()
                 check_recording(balancer, release, release)
         print(f"{commit}: {len(load.samples)} requests, none failed")  # noqa: T201
         assert balancer.haproxy.pid == master

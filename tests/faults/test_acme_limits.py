@@ -141,7 +141,7 @@ def test_each_ca_keeps_its_certificates_and_only_proven_settings_act(tmp_path, c
 
 
 @pytest.mark.release  # tests/compat/test_state.py has the files, and tests/e2e/test_backup.py an upgrade
-def test_upgrade_from_0_3_0_and_rollback(tmp_path, ca):
+def test_upgrade_from_0_3_0(tmp_path, ca):
     release = install(V0_3, tmp_path / "release")
     old = release.program
     with Site(tmp_path / "site", ca, A) as site:
@@ -158,12 +158,11 @@ def test_upgrade_from_0_3_0_and_rollback(tmp_path, ca):
         site.start()
         site.wait_state("valid", A)
         first = site.shown(A)
-        for program, hosts in ((), (A, B)), (old, (A, B, C)), ((), (A, B, C)):
-            assert site.daemon.end() == 0
-            run(program, *hosts)
-            site.daemon.start()
-            site.wait_state("valid", *hosts)
-            assert (site.shown(A), ca.orders, site.get(A)[0]) == (first, len(hosts), 301)
+        assert site.daemon.end() == 0
+        run((), A, B)
+        site.daemon.start()
+        site.wait_state("valid", A, B)
+        assert (site.shown(A), ca.orders, site.get(A)[0]) == (first, 2, 301)
 
 
 def test_failed_challenge_that_stays_pending(tmp_path, ca):

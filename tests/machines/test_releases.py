@@ -1,4 +1,7 @@
-"""An unattended upgrade from each release after `rosterd init`, and the rollback, under load. Needs the git history."""
+"""An unattended upgrade from each release after `rosterd init`, and the rollback to the last one, under load.
+
+Needs the git history.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from rosterd import __version__
-from tests.compat.releases import COMMITS, TREE, V0_1, V0_9, output_of
+from tests.compat.releases import IN_ORDER, LAST, TREE, V0_1, output_of
 from tests.machines.cluster import Cluster, answers, servers_at, traffic, until
 from tests.machines.conftest import serve
 from tests.machines.host import FOLDER
@@ -27,39 +30,7 @@ def packages_of(commit: str) -> list[Path]:
     return build(tree, tree / "dist")
 
 
-def test_member_of_0_9_0_takes_its_name_and_survives_a_rollback(distro: Distro, packages: list[Path]) -> None:
-    old = packages_of(V0_9)
-    with Cluster(distro, old, has_gateway=True) as cluster:
-        served = serve(cluster)
-        balancer, web = served.balancer, served.webs[0]
-        join = served.join_line("--exact-name")
-
-        def switch_balancer(wanted: list[Path]) -> None:
-            daemon = f"daemon {wanted[0].name.split('_')[1]}"
-            cluster.install(balancer, *wanted)
-            until(lambda: daemon in balancer.run("rosterd version --running").output, daemon)
-
-        def servers_after_a_reboot() -> set[str]:
-            web.reboot()
-            until(lambda: web.run("rosterd-node status").code == 0, "return of web1")
-            return servers_at(balancer, web)
-
-        with traffic(cluster, balancer):
-            cluster.install(web, packages[0])
-            assert "0.10.0 or newer" in web.run(join).output
-            switch_balancer(packages)
-            web.succeed(join)
-            assert servers_after_a_reboot() == {"web1"}
-        with traffic(cluster, balancer):
-            switch_balancer(old)
-            cluster.install(web, old[0])
-            (name,) = servers_after_a_reboot()
-            assert name.startswith("web1-")
-            cluster.install(web, packages[0])
-            assert servers_after_a_reboot() == {"web1"}
-
-
-@pytest.mark.parametrize("commit", [each for each in COMMITS if each != V0_1])  # which had no packages
+@pytest.mark.parametrize("commit", [each for each in IN_ORDER if each != V0_1])  # which had no packages
 def test_unattended_upgrade_and_rollback_fail_no_request_and_keep_the_settings(cluster: Cluster, commit: str) -> None:
     old = packages_of(commit)
     balancer, web = cluster.machine(f"lb-{commit}"), cluster.web_server(f"web-{commit}")
@@ -81,8 +52,9 @@ def test_unattended_upgrade_and_rollback_fail_no_request_and_keep_the_settings(c
 
     switch_to(cluster.packages, __version__)
     assert (balancer.root / "etc/rosterd/haproxy.cfg.j2").read_bytes() == (TREE / "haproxy/haproxy.cfg.j2").read_bytes()
-    switch_to(old, old[0].name.split("_")[1])
-    assert balancer.succeed(FILES) == files
+    if commit == LAST:
+        switch_to(old, old[0].name.split("_")[1])
+        assert balancer.succeed(FILES) == files
 
     balancer.succeed("echo '# mine' >> /etc/rosterd/haproxy.cfg.j2")
     files = balancer.succeed(FILES)

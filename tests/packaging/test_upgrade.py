@@ -1,6 +1,7 @@
-"""The commands of docs/setups/by-hand.md under load: from the first and the last release to this tree, and back.
+"""The commands of docs/setups/by-hand.md under load: from the first and the last release to this tree.
 
-The paths are those of the test, and it restarts the daemon itself. `make compat` has the details of an upgrade.
+The last one is also rolled back. The paths are those of the test, and it restarts the daemon itself.
+`make compat` has the details of an upgrade.
 """
 
 import os
@@ -55,5 +56,6 @@ def test_no_request_fails_in_an_upgrade_and_the_way_back(tmp_path_factory, commi
         with balancer.traffic(rate=50):
             follow("upgrade")
             assert balancer.daemon.status()["version"] == __version__
-            follow("roll-back")
-            assert balancer.daemon.status()["version"] == old.version
+            if commit == LAST:
+                follow("roll-back")
+                assert balancer.daemon.status()["version"] == old.version

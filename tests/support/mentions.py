@@ -26,9 +26,3 @@ def mentions(text):
     plain = text.replace(r"\-", "-")  # a hyphen in a manual page
     found = re.findall(r"(?<![\w.])(docs/[\w/-]+\.md)(?:#([\w-]+))?", plain)
     return {Mention(TREE / page, anchor) for page, anchor in found}
-
-
-@cache
-def pointers():
-    """Return the pages that only say where their content has gone."""
-    return {page for page in TREE.glob("docs/**/*.md") if page.read_text(encoding="utf-8").startswith("# Moved\n")}
