@@ -49,7 +49,6 @@ keys list
 keys rotate --dry-run --keyring /nonexistent
 record -
 render --members /nonexistent
-guard release
 guard override
 roll --dry-run true
 roll --dry-run --match role=nothing true

@@ -1,6 +1,7 @@
 """Each release runs with its own shipped files, and is upgraded under load. The last one is also rolled back."""
 
 import json
+import re
 import subprocess
 import sys
 import urllib.request
@@ -26,8 +27,14 @@ def paths(value, path=""):
     return {path}
 
 
-WITHDRAWN = {"rosterd_problems [('kind', 'wrong port'), ('severity', 'warning')]"}
-"""It counted a harm that can no longer occur. The changelog names it."""
+WITHDRAWN = re.compile(
+    r"^rosterd_problems .*'wrong port'"
+    r"|^rosterd_(agent_stale_seconds|edit_rejected|file_lags|proxy_old_workers|proxy_up|servers_held) "
+    r"|^rosterd_(turns_failed|wake_to_applied_seconds|wakeups)_"
+    r"|\('transition', 'lost'\)|\('reason', 'command_refused'\)"
+    r"|^/v1/status\.(proxy\b|wrong_ports\b|file\.level$|agent\.stale_s$|services\.servers\.(held|by_hand)$)|\.since_s$"
+)
+"""Fields and series that are gone on purpose. The changelog names each."""
 
 
 def served(balancer):
@@ -81,21 +88,14 @@ def check_old_commands(balancer, release, node):
 
 
 def check_old_names(balancer, commit, mark, was_noted):
-    """The first release's files have old names: each gives one warning, and events have their old names."""
-    is_old = commit == V0_1
-    ready = "state.completed" if is_old else "daemon.ready"
-    assert balancer.daemon.only_event(ready, mark)
-    names = {event["event"] for event in balancer.daemon.get("/v1/events")["events"]}
-    assert names & {"state.completed", "daemon.ready"} == {ready}
+    """The first release's files have old names, and each gives one warning."""
+    assert balancer.daemon.only_event("daemon.ready", mark)
     acts = balancer.succeed(PRESENT, "events", "--acts", "--json").splitlines()
-    found_state = "server.taken_out" if is_old else "server.manual_state_set"
-    assert [json.loads(line)["event"] for line in acts] == ([] if was_noted else [found_state])
+    assert [json.loads(line)["event"] for line in acts] == ([] if was_noted else ["server.manual_state_set"])
     keys = ["proxy.errors_503_file", "proxy.errors_503_file", "proxy.retry", "proxy.check_spread_s"]
-    expected = sorted([*keys, "ROSTERD_PROXY__ERRORS_503_FILE"]) if is_old else []
+    expected = sorted([*keys, "ROSTERD_PROXY__ERRORS_503_FILE"]) if commit == V0_1 else []
     balancer.until(lambda: len(balancer.daemon.events("config.name_deprecated", mark)) >= len(expected), "warnings")
     assert sorted(each["old"] for each in balancer.daemon.events("config.name_deprecated", mark)) == expected
-    done = balancer.command(PRESENT, "guard", "release")
-    assert (done.returncode, "guard override" in done.stderr, "not engaged" in done.stderr) == (1, True, True)
 
 
 def check_recording(balancer, writer, reader):
@@ -142,7 +142,7 @@ def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path
             check_serving()
             check_old_names(balancer, commit, mark, was_noted)
             if commit == LAST:
-                assert sorted(offered - served(balancer) - WITHDRAWN) == []
+                assert sorted(each for each in offered - served(balancer) if not WITHDRAWN.search(each)) == []
                 check_old_commands(balancer, release, nodes[0])
                 check_recording(balancer, PRESENT, release)
 

@@ -1,4 +1,4 @@
-"""Nothing disappears from the recorded interface of a release. Additions are fine; `make compat` runs the releases."""
+"""Nothing disappears from the recorded interface of the last release by accident. Additions are fine."""
 
 import json
 import os
@@ -13,31 +13,56 @@ from rosterd.settings.load import variable_of
 from testbed import forked_rosterd
 from testbed.shipped import SHIPPED_SOURCE
 from tests.compat import interface
-from tests.compat.releases import COMMITS, TREE, recorded
+from tests.compat.releases import TREE, recorded_interface
 from tests.support.clean_environment import clean_environment
 from tests.support.rendering import compile_template, extending, render
-
-CONTRADICTED = {"metric rosterd_loop_lag_seconds gauge"}
-"""The second release has a histogram of this name; docs/project/upgrade-notes.md has the remedy."""
 
 WITHDRAWN = (
     "field /v1/status .wrong_ports[]",
     "finding implicit-default",
     "finding leave-cuts-long-requests",
     "finding unwatched",
+    "command rosterd guard release",
+    "setting log.event_names",
+    "variable ROSTERD_LOG__EVENT_NAMES",
+    "alert RosterdActionsRefused",
+    "alert RosterdProxyLost",
+    "alert RosterdTurnsFailed",
+    "field /v1/members .members[].since_s ",
+    "field /v1/status .agent.since_s ",
+    "field /v1/status .agent.stale_s ",
+    "field /v1/status .file.level ",
+    "field /v1/status .haproxy.since_s ",
+    "field /v1/status .proxy.",
+    "field /v1/status .services[].leaving[].since_s ",
+    "field /v1/status .services[].servers[].by_hand ",
+    "field /v1/status .services[].servers[].held ",
+    "field /v1/status .services[].servers[].since_s ",
+    "metric rosterd_agent_stale_seconds ",
+    "metric rosterd_edit_rejected ",
+    "metric rosterd_file_lags ",
+    "metric rosterd_member_changes_total transition=lost",
+    "metric rosterd_proxy_old_workers ",
+    "metric rosterd_proxy_up ",
+    "metric rosterd_reload_reasons_total reason=command_refused",
+    "metric rosterd_servers_held ",
+    "metric rosterd_turns_failed_total ",
+    "metric rosterd_wake_to_applied_seconds ",
+    "metric rosterd_wakeups_total ",
 )
-"""The beginnings of items that reported a harm which can no longer occur. The changelog names each."""
+"""The beginnings of items that are gone on purpose. The changelog names each. Empty this after a release."""
+
+KEYS_OF_THE_FIRST_RELEASE = "answer_timeout_s", "apply", "check_spread_s", "check_timeout_s", "errors_503_file", "retry"
 
 
 def under_old_names(items):
-    """Yield the items that the reference pages list only under their current names."""
-    variables = {variable_of(old): variable_of(new) for old, new in compat.SETTINGS.items()}
-    for kind, table in {"setting": compat.SETTINGS, "variable": variables, "event": compat.EVENTS}.items():
+    """Yield the settings that the reference lists only under their current names."""
+    renamed = {old: new for old, new in compat.SETTINGS.items() if new}
+    variables = {variable_of(old): variable_of(new) for old, new in renamed.items()}
+    for kind, table in {"setting": renamed, "variable": variables}.items():
         for old, new in table.items():
             current = f"{kind} {new}"
             yield from (item.replace(new, old, 1) for item in items if f"{item} ".startswith(f"{current} "))
-    for event, fields in compat.FIELDS.items():
-        yield from (f"event {event} {old}" for old, new in fields.items() if f"event {event} {new}" in items)
 
 
 @pytest.fixture(scope="module")
@@ -46,11 +71,10 @@ def present():
     return items | set(under_old_names(items))
 
 
-@pytest.mark.parametrize("commit", COMMITS)
-def test_no_item_of_a_release_is_lost(present, commit):
-    items = {item for item in recorded(commit) if not item.startswith(("template ", *WITHDRAWN))}
+def test_no_item_of_the_release_is_lost(present):
+    items = {item for item in recorded_interface() if not item.startswith(("template ", *WITHDRAWN))}
     assert len(items) > 500
-    assert sorted(items - present - CONTRADICTED) == []
+    assert sorted(items - present) == []
 
 
 def test_shipped_template_has_its_blocks_in_their_sections():
@@ -70,7 +94,8 @@ def test_shipped_template_has_its_blocks_in_their_sections():
 
 
 def test_templates_have_the_variables_of_all_releases(tmp_path):
-    names = {item.split()[1] for commit in COMMITS for item in recorded(commit) if item.startswith("template ")}
+    names = {item.split()[1] for item in recorded_interface() if item.startswith("template ")}
+    names |= {f"proxy.{key}" for key in KEYS_OF_THE_FIRST_RELEASE}
     assert len(names) > 80
     probes = "".join(f"# {name} {{{{ {name} is defined }}}}\n" for name in sorted(names | {"proxy.no_such_key"}))
     loops = "{% for service in services %}{% for server in service.servers %}{% for route in routes %}\n"

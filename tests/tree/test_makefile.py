@@ -1,4 +1,4 @@
-"""The variables by which the suites of the Makefile give paths and options to pytest."""
+"""The variable by which the suites of the Makefile give paths and options to pytest."""
 
 from __future__ import annotations
 
@@ -10,27 +10,14 @@ from typing import Final
 import pytest
 
 TREE: Final = Path(__file__).parents[2]
-OLD_VARIABLES: Final = {
-    "scenarios": "S",
-    "examples": "X",
-    "packaging": "P",
-    "compat": "K",
-    "e2e": "E",
-    "faults": "F",
-    "apps": "A",
-    "monitoring": "M",
-    "machines": "C",
-    "browser": "B",
-}
-VARIABLES: Final = [
-    *((suite, "T") for suite in ("test", "unit", "processes", "pairs", *OLD_VARIABLES)),
-    *OLD_VARIABLES.items(),
-]
+SUITES: Final = (
+    "test unit processes pairs scenarios examples packaging compat e2e faults apps monitoring machines browser"
+)
 
 
-@pytest.mark.parametrize(("suite", "variable"), VARIABLES)
-def test_variable_reaches_pytest(suite: str, variable: str) -> None:
-    command = ["make", "--dry-run", suite, f"{variable}=-k chosen"]
+@pytest.mark.parametrize("suite", SUITES.split())
+def test_variable_reaches_pytest(suite: str) -> None:
+    command = ["make", "--dry-run", suite, "T=-k chosen"]
     done = subprocess.run(
         command, cwd=TREE, env={"PATH": os.environ["PATH"]}, capture_output=True, text=True, check=True
     )

@@ -65,7 +65,7 @@ _SENTENCES = {
     "config.candidate_rejected": "edit rejected",
     "config.candidate_accepted": "edit accepted",
     "config.service_removed": "service {services} removed",
-    "config.name_deprecated": "{old} is deprecated: use {new}",
+    "config.name_deprecated": "{old} is deprecated: {remedy}",
     "config_file.updated": "configuration file written",
     "settings.restart_needed": "restart rosterd to apply {keys}",
     "site_certificates.changed": "certificates updated",

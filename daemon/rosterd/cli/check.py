@@ -146,7 +146,7 @@ def collect(
 
 
 def _deprecated(name: OldName) -> Finding:
-    return Finding(Kind.DEPRECATED_NAME, f"{name.old} is deprecated", f"write {name.new}", place=name.where)
+    return Finding(Kind.DEPRECATED_NAME, f"{name.old} is deprecated", name.remedy, place=name.where)
 
 
 def _of_haproxy(warning: str) -> Finding:

@@ -236,7 +236,7 @@ class Edits:
         self._retry_at = None
         for name in read.old_names:
             if name not in self._old_names:
-                log.warning("config.name_deprecated", old=name.old, new=name.new, where=name.where)
+                log.warning("config.name_deprecated", old=name.old, new=name.new, where=name.where, remedy=name.remedy)
         self._old_names = read.old_names
         for each in read.overridden:
             if each not in self._overridden:
