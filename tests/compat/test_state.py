@@ -8,7 +8,6 @@ from contextlib import redirect_stdout
 
 import pytest
 
-from rosterd_node.shared.declaration import with_protected_mark
 from testbed.authority import authority
 from tests.compat.releases import LAST, PRESENT, V0_3, ShippedBalancer, since, sparing
 

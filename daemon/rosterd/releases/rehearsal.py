@@ -62,7 +62,7 @@ class Visit:
 
 
 class Tried(NamedTuple):
-    """The result for a path. `old` and `new` are statuses, which is all that a balancer of 0.4.0 tells."""
+    """The result for a path. `old` and `new` are statuses."""
 
     old: int
     new: int

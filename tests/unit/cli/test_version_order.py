@@ -4,14 +4,8 @@ import pytest
 
 from rosterd import __version__
 from rosterd.admin.client import _is_older as is_older_than_the_command
-from rosterd.cli.deploy import _is_older as lacks_the_switch
 
 
 @pytest.mark.parametrize(("version", "is_older"), [("0.9.0", True), (__version__, False), ("100.0.0", False)])
 def test_daemon_is_older_than_the_command(version, is_older):
     assert is_older_than_the_command(version) is is_older
-
-
-@pytest.mark.parametrize(("version", "lacks"), [("0.3.0", True), ("0.4.0", False), ("0.10.0", False)])
-def test_deploy_knows_which_balancers_have_the_switch(version, lacks):
-    assert lacks_the_switch(version) is lacks

@@ -109,9 +109,7 @@ def test_host_learns_of_its_successor_from_each_host_that_returns():
     assert namesakes.successor == (6, OTHER)
 
 
-@pytest.mark.parametrize(
-    ("admission", "words"), [(4, ""), (None, "before 0.7.0"), (5, "shares its name"), (6, "admitted later")]
-)
+@pytest.mark.parametrize(("admission", "words"), [(4, ""), (None, ""), (5, "shares its name"), (6, "admitted later")])
 def test_namesake_is_reported_unless_it_stands_down_by_itself(admission, words):
     namesakes = Namesakes("web1", Admission(5, OWN), {})
     namesakes.see([host("web1", OWN, 5), host("web1", OTHER, admission)])

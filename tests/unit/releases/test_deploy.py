@@ -8,7 +8,6 @@ from itertools import count
 
 import pytest
 
-from rosterd.model import AdminState
 from rosterd.model.counters import Sample
 from rosterd.releases import deploy_query
 from rosterd.releases.deploy import (
@@ -318,13 +317,6 @@ def test_balancer_is_blamed_only_if_it_has_a_healthy_server_to_switch_to(new_up)
     assert ("lb1" in " ".join((*decision.messages, decision.deploy.verdict))) == bool(new_up)
 
 
-def test_older_balancer_is_steered_by_tags():
-    deploy = replace(Run(World(), "2").until(DeployStep.WATCH).deploy, older_balancers=("lb0",), has_drained_old=True)
-    assert replace(deploy, step=DeployStep.RETIRE).wanted_states == dict.fromkeys(deploy.old, AdminState.DRAIN)
-    undone = dict.fromkeys(deploy.old, AdminState.READY) | dict.fromkeys(deploy.new, AdminState.DRAIN)
-    assert replace(deploy, step=DeployStep.UNDO).wanted_states == undone
-
-
 @pytest.mark.seeded
 @pytest.mark.parametrize("seed", seeds(150))
 def test_no_sequence_of_failures_removes_the_last_serving_container(seed):
@@ -360,15 +352,13 @@ def test_no_sequence_of_failures_removes_the_last_serving_container(seed):
         assert "has no running container" in last.messages[-1], last.messages
 
 
-def test_an_older_balancer_finds_no_members_in_a_deploy_in_place():
+def test_largest_switch_in_place_fits_into_a_query():
     members = frozenset(f"m{number:03}" for number in range(MAX_REPLICAS))
     name, owner = "n" * deploy_query.MAX_NAME, "o" * deploy_query.MAX_OWNER
     switch = Switch("12345678", name, "12345678", owner, Phase.SWITCHED, members, members, is_in_place=True)
     switch = replace(switch, watch_s=86_400, closes=frozenset(sorted(members)[:MAX_CLOSED]), awaits_requests=True)
     assert len(deploy_query.payload_of(switch)) <= MAX_PAYLOAD
     assert deploy_query.switch_in(deploy_query.payload_of(switch)) == switch
-    known_to_0_6_0 = deploy_query.switch_of(deploy_query.fields_of(switch)[:13])
-    assert not known_to_0_6_0.old | known_to_0_6_0.new
 
 
 def test_largest_switch_fits_into_a_query():
@@ -421,11 +411,11 @@ def test_longest_verdict_keeps_its_reason_within_a_response():
     assert deploy_query.answer_in(answer).verdict.why_worse.startswith("y")
 
 
-def test_findings_have_the_format_of_0_5_0():
+def test_findings_have_their_released_format():
     payload = (
         b'{"phase":3,"settled":true,"up":[1,1],"slow_start_s":0,"no_fallback":"","evidence":[1,0,9,0,0,0,0,0,0,2,500,0],'
         b'"example":"","got":[1,2,3,4,5],"notes":{"worse":"a","remedy":"b","doubt":"c","unsettled":"d","stalled":"e",'
-        b'"closed":"f","slower":"g","rescued":"h"}}'
+        b'"closed":"f","slower":"g","rescued":"h"},"pause":[null,0]}'
     )
     standing = deploy_query.answer_in(payload)
     assert standing.verdict.notes == Notes(Worse("a", "b"), "c", "d", "e", "f", "g", {Outcome.RESCUED: "h"})
@@ -433,20 +423,13 @@ def test_findings_have_the_format_of_0_5_0():
     assert deploy_query.answer_of(standing) == payload
 
 
+def test_stored_switch_of_0_4_0_is_read():
+    assert deploy_query.switch_in(b'["a","b","c","d",3,"","",1,1]').phase is Phase(3)
+
+
 def test_remedy_stays_with_its_reason():
     findings = Worse("it fails"), Worse("it refuses", "--closes /")
     assert Verdict.sum_of(Verdict(notes=Notes(worse)) for worse in findings).notes.worse == findings[0]
-
-
-def test_balancer_of_0_4_0_is_understood():
-    switch = deploy_query.switch_in(b'["a","b","c","d",3,"","",1,1]')
-    assert deploy_query.tried_in(b'{"statuses":[200,500]}', "/", switch).is_worse
-    standing = deploy_query.answer_in(
-        b'{"phase":3,"settled":true,"up":[1,1],"slow_start_s":0,"no_fallback":"",'
-        b'"evidence":[1,0,9,0,0,0,0,0,0,9,500,0],"example":"/cart gets 500"}'
-    )
-    assert standing.verdict.why_worse
-    assert not standing.rehearses
 
 
 @pytest.mark.parametrize("watched_s", [50, 500])

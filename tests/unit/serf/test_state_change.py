@@ -11,7 +11,6 @@ from rosterd.model import AdminState
 from rosterd.serf.node_names import Node
 from rosterd.serf.state_change import (
     LATE_S,
-    OLD_HANDLER_REMEDY,
     READ_INTERVAL_S,
     REPEAT_S,
     ChangeTimeouts,
@@ -128,27 +127,6 @@ def test_refusal_ends_the_wait_for_its_node(payload: bytes, words: str) -> None:
     change.receive(QueryAnswer(b"web1-a1", payload), STARTED_AT + 0.3)
     assert change.is_over(STARTED_AT + 0.3)
     assert why(change) == f"web1 (web1-a1) refused: {words}"
-
-
-FIRST_RELEASE_REFUSES = QueryAnswer(b"web1-a1", b"error: the payload is none of ready, drain, maint")
-
-
-def test_handler_of_the_first_release_gets_the_state_alone() -> None:
-    change = changing(WEB1)
-    change.requests(STARTED_AT)
-    change.receive(FIRST_RELEASE_REFUSES, STARTED_AT)
-    assert change.requests(STARTED_AT) == [rpc.query("rosterd-state", b"drain", nodes=[WEB1.name], within=5.0)]
-    change.receive(FIRST_RELEASE_REFUSES, STARTED_AT)
-    assert change.requests(STARTED_AT) == []
-    change.receive(table(now_with(WEB1, "drain")), STARTED_AT + 0.4)
-    assert isinstance(change.outcomes()[0], Shown)
-
-
-def test_handler_of_the_first_release_is_not_drained_as_a_whole_for_one_service() -> None:
-    change = changing(Node("web1-a1", "web1", "alive", "ready", services=("shop",)))
-    change.requests(STARTED_AT)
-    change.receive(FIRST_RELEASE_REFUSES, STARTED_AT)
-    assert why(change).endswith(OLD_HANDLER_REMEDY)
 
 
 def test_refusal_after_the_new_state_was_seen_is_ignored() -> None:

@@ -35,10 +35,10 @@ async def test_new_server_that_no_poll_has_seen_up_is_not_a_failure(web):
     trials = TrialRequests({"abcd1234": watch}, lambda: report, lambda: [ServiceSettings(name="shop")])
     payload = try_payload("abcd1234", "")
 
-    assert tried_in(await trials.answer(payload), "", watch.switch) is None
+    assert tried_in(await trials.answer(payload)) is None
     new.is_up = True
     for _ in range(600):
-        if tried := tried_in(await trials.answer(payload), "", watch.switch):
+        if tried := tried_in(await trials.answer(payload)):
             break
         await asyncio.sleep(0.05)
     assert tried == Tried(200, 200)

@@ -38,7 +38,7 @@ SILENT_AFTER_QUERIES: Final = 2
 """Gossip loses a query now and then, so a single one says nothing about a balancer."""
 
 UNKNOWN: Final = "unknown"
-SILENT: Final = "it does not respond: its rosterd is stopped, or older than 0.3.0"
+SILENT: Final = "it does not respond: its rosterd may be busy or stopped"
 
 
 @dataclass(frozen=True, slots=True)

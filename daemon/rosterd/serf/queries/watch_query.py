@@ -7,7 +7,7 @@ The response is a JSON object with `error`, or with `count` and `services`. `cou
 restarted daemon begins another, and the two add up. `services` has a list of `Figures` for each HTTP service of the
 nodes; `releases/comparison.py` says what they mean.
 
-The figures are totals, so a lost query or response loses nothing. Releases before 0.3.0 do not respond.
+The figures are totals, so a lost query or response loses nothing.
 """
 
 from __future__ import annotations
@@ -35,7 +35,6 @@ class Figures(NamedTuple):
     evidence: float
     new_refusals: int = 0
     old_refusals: int = 0
-    """0.3.0 counts no refusals."""
 
 
 class Counted(NamedTuple):
