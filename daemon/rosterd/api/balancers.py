@@ -13,11 +13,11 @@ from hashlib import blake2b
 
 from rosterd.api import schema
 from rosterd.api.acme import differing_accounts
-from rosterd.api.wording import duration
+from rosterd.api.wording import duration, timestamp
 from rosterd.escaping import first_few
 from rosterd.members.table import BALANCER_ROLE, lost_balancers
 from rosterd.model import Address, Member, Status
-from rosterd.model.member import BalancerState
+from rosterd.model.member import Applied, BalancerState
 from rosterd.report import Report
 from rosterd.serf.queries.rules_query import UNKNOWN, RuleList
 from rosterd.services.declared.claims import Claims
@@ -50,7 +50,7 @@ class _Group:
     names: list[str]
 
 
-def own_state(report: Report) -> BalancerState:
+def own_state(report: Report, applied: Applied | None = None) -> BalancerState:
     runs = report.runs if report.running else None
     return BalancerState(
         version=report.version,
@@ -65,6 +65,7 @@ def own_state(report: Report) -> BalancerState:
         rules_digest=digest_of(own_rules(report)) if report.complete else "",
         settings_digest=report.settings_digest,
         missing_sets=tuple(sorted({name for each in report.service_table.errors for name in each.missing_sets})),
+        applied=applied,
     )
 
 
@@ -97,6 +98,7 @@ def balancers_answer(
     found = [_Asked(name, address, states.get(name)) for name, address in alive_balancers(report).items()]
     found += _lost(report)
     differences = [*_missing_sets(found), *_differences(found), *_other_settings(found), *differing_accounts(states)]
+    differences += _other_files(states)
     differences += ({"balancers": each["balancers"], "text": each["text"], "for_s": None} for each in rules)
     return {
         "agree": not differences,
@@ -134,7 +136,12 @@ def _row(balancer: _Asked, *, is_self: bool) -> schema.Balancer:
         "settings_digest": (state.settings_digest or None) if state else None,
         "serving_for_s": state.serving_for_s if state and state.servers_digest else None,
         "acme_thumbprint": (state.acme_thumbprint or None) if state else None,
+        "applied": _applied(state.applied) if state and state.applied else None,
     }
+
+
+def _applied(applied: Applied) -> schema.Applied:
+    return {"digest": applied.digest, "at": timestamp(applied.at), "by": applied.by}
 
 
 def lasting(answer: schema.Balancers) -> list[str]:
@@ -173,6 +180,20 @@ def _other_settings(balancers: Sequence[_Asked]) -> Iterator[schema.Difference]:
             verb = "differs" if len(names) == 1 else "differ"
             text = f"{_listed(names)} {verb} from {_listed(most)} in settings such as timeouts: compare rosterd.toml"
             yield {"balancers": names, "text": text, "for_s": None}
+
+
+def _other_files(states: Mapping[str, BalancerState]) -> Iterator[schema.Difference]:
+    """Yield the balancers that lack the folder that was applied last. That is normal during a rollout."""
+    applied = {name: state.applied for name, state in sorted(states.items()) if state.applied}
+    newest = max(applied, key=lambda name: applied[name].at, default="")
+    for name, each in applied.items():
+        if each.digest != applied[newest].digest:
+            text = f"{name} ({_origin(each)}) has other files than {newest} ({_origin(applied[newest])})"
+            yield {"balancers": [name], "text": text, "for_s": None}
+
+
+def _origin(applied: Applied) -> str:
+    return f"applied by {applied.by} at {timestamp(applied.at)}"
 
 
 def _missing_sets(balancers: Sequence[_Asked]) -> Iterator[schema.Difference]:

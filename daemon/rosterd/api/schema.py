@@ -74,6 +74,17 @@ class Proxy(Reachability):
     is unreachable."""
 
 
+class Applied(TypedDict):
+    """The last whole folder that `rosterd apply` has installed on a balancer."""
+
+    digest: str
+    """Equal for folders with the same files. Of a private file it covers only the name."""
+    at: str
+    """Time of the installation (UTC)."""
+    by: str
+    """The user that ran the command."""
+
+
 class Balancer(TypedDict):
     """One balancer of the cluster, as it describes itself."""
 
@@ -103,6 +114,8 @@ class Balancer(TypedDict):
     """Seconds since these servers last changed."""
     acme_thumbprint: str | None
     """Digest of its ACME account key; null without ACME."""
+    applied: Applied | None
+    """Null if `rosterd apply` has recorded no folder."""
 
 
 class Difference(TypedDict):
@@ -410,6 +423,14 @@ class RequestedReloads(TypedDict):
     """Why the last outcome is `failed`; empty otherwise."""
     obstacle: str
     """What a request without an outcome waits for."""
+
+
+class Reloads(TypedDict):
+    """The two fields of the status by which a command waits for a reload."""
+
+    pid: int
+    """Process id of the daemon."""
+    requested_reloads: RequestedReloads
 
 
 class Crashing(TypedDict):

@@ -248,6 +248,15 @@ class Change:
 
 
 @dataclass(frozen=True, slots=True)
+class Applied:
+    """The last whole folder of `rosterd apply`: the digest of its files, the Unix time, and the user."""
+
+    digest: str
+    at: int
+    by: str
+
+
+@dataclass(frozen=True, slots=True)
 class BalancerState:
     """The state of one balancer. Source: the `Report` of its daemon, or its answer to a Serf query.
 
@@ -273,6 +282,7 @@ class BalancerState:
     missing_sets: tuple[str, ...] = ()
     """The first of the rule sets that members name, and that its settings lack."""
     settings_digest: str = ""
+    applied: Applied | None = None
 
     def covers(self, service: str) -> bool:
         """Return whether `digests` is authoritative for this service, even if it has no entry."""

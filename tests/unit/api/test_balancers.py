@@ -6,7 +6,7 @@ from ipaddress import ip_address
 
 from rosterd.api.balancers import alive_balancers, balancers_answer, lasting, own_state, rule_differences, rule_groups
 from rosterd.api.schema import Balancers
-from rosterd.model.member import BalancerState
+from rosterd.model.member import Applied, BalancerState
 from rosterd.serf.queries.rules_query import RuleList
 from testbed.members import record, table_of
 from testbed.reports import at_work
@@ -46,6 +46,14 @@ def test_settings_are_compared_within_a_version() -> None:
     usual, other = replace(ALIKE, settings_digest="1"), replace(ALIKE, settings_digest="2")
     found = answer({"lb1": usual, "lb2": other, "lb3": usual, "lb4": replace(other, version="9"), "lb5": ALIKE})
     assert [each["balancers"] for each in found["differences"]] == [["lb2"]]
+
+
+def test_balancers_without_the_newest_folder_differ_but_raise_no_alert() -> None:
+    old, new = (replace(ALIKE, applied=each) for each in (Applied("1", 0, "root"), Applied("2", 86_400, "deploy")))
+    found = answer({"lb1": old, "lb2": new, "lb3": old, "lb4": ALIKE})
+    assert [each["balancers"] for each in found["differences"]] == [["lb1"], ["lb3"]]
+    assert all(each in sentences(found)[0] for each in ("root at 1970-01-01", "deploy at 1970-01-02"))
+    assert lasting(found) == []
 
 
 def test_balancer_whose_agent_has_failed_is_listed() -> None:

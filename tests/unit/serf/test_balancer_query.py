@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rosterd.model.member import BalancerState
+from rosterd.model.member import Applied, BalancerState
 from rosterd.serf.queries.balancer_query import MAX_PAYLOAD, InvalidPayload, payload_of, state_in
 
 WORDS = st.from_regex(r"[A-Za-z0-9._-]{1,40}", fullmatch=True)
@@ -19,6 +19,7 @@ STATES = st.builds(
     servers_digest=WORDS | st.just(""),
     digests=st.dictionaries(WORDS, WORDS, max_size=40),
     serving_for_s=st.integers(0, 10**9).map(lambda tenths: tenths / 10),
+    applied=st.none() | st.builds(Applied, st.just("af09"), st.integers(0, 2**32), st.just("root")),
 )
 NO_VALUES: list[tuple[str, object]] = [
     ("v", "\x1b[2J"),
@@ -30,6 +31,9 @@ NO_VALUES: list[tuple[str, object]] = [
     ("d", "x" * 65),
     ("a", float("nan")),
     ("a", "1"),
+    ("f", []),
+    ("f", {"d": "af09", "a": 1e300, "b": "root"}),
+    ("f", {"d": "af09", "a": 1, "b": "\x1b[2J"}),
     ("s", []),
     ("s", {"web": 1}),
     ("s", {"<b>": "12"}),

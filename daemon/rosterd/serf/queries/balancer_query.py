@@ -12,7 +12,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from rosterd.model.member import BalancerState
+from rosterd.model.member import Applied, BalancerState
 
 QUERY: Final = "rosterd-balancer"
 
@@ -22,6 +22,8 @@ MAX_PAYLOAD: Final = 800
 MAX_MEMBERS: Final = 10_000_000
 MAX_AGE_S: Final = 1e9
 MAX_MISSING_SETS: Final = 3
+MAX_TIME: Final = 10**10
+MAX_USER: Final = 32
 
 _WORD: Final = re.compile(r"[A-Za-z0-9._+~-]{0,64}", re.ASCII)
 """Versions, digests, and names of services."""
@@ -46,9 +48,21 @@ def payload_of(state: BalancerState) -> bytes:
         "u": state.rules_digest,
         "e": state.settings_digest,
         "x": state.missing_sets[:MAX_MISSING_SETS],
+        "f": state.applied and _fields_of(state.applied),
     }
     present = {key: value for key, value in optional.items() if value}
     return with_digests(required | present, state.digests)
+
+
+def _fields_of(applied: Applied) -> Mapping[str, object]:
+    digest, user = (re.sub(r"[^A-Za-z0-9._-]", "_", each[:MAX_USER]) for each in (applied.digest, applied.by))
+    return {"d": digest, "a": min(max(applied.at, 0), MAX_TIME), "b": user}
+
+
+def _applied_in(fields: object) -> Applied:
+    if not isinstance(fields, dict):
+        raise InvalidPayload("its field f is not a JSON object")
+    return Applied(_word(fields, "d"), int(_number(fields, "a", MAX_TIME)), _word(fields, "b"))
 
 
 def with_digests(response: dict[str, object], by_service: Mapping[str, str]) -> bytes:
@@ -112,6 +126,7 @@ def state_in(payload: bytes) -> BalancerState:
         rules_digest=_optional_word(response, "u"),
         settings_digest=_optional_word(response, "e"),
         missing_sets=_words(response.get("x", [])),
+        applied=_applied_in(response["f"]) if "f" in response else None,
     )
 
 
