@@ -518,12 +518,12 @@ def _served_lines(answer: schema.Status) -> ServersByBackend:
     return {
         service["name"]: {
             row["name"]: Server(
-                row["name"],
-                row["id"],
-                read_address(row["address"]),
-                row["port"],
-                row["weight"],
-                AdminState(row["state"]),
+                name=row["name"],
+                id=row["id"],
+                address=read_address(row["address"]),
+                port=row["port"],
+                weight=row["weight"],
+                state=AdminState(row["state"]),
             )
             for row in service["servers"]
         }
@@ -539,9 +539,16 @@ def _away_lines(status: schema.Status, table: Table) -> Iterator[tuple[ServerKey
             entry = table.entry_of(note["server"])
             tags = entry.subject.tags if entry and isinstance(entry.subject, Member) else {}
             node_tag = "" if note["node"] == member_of(name) else note["node"]
-            address = read_address(note["address"])
-            state = AdminState(row["state"])
-            line = Server(name, row["id"], address, row["port"], row["weight"], state, tags, node_tag)
+            line = Server(
+                name=name,
+                id=row["id"],
+                address=read_address(note["address"]),
+                port=row["port"],
+                weight=row["weight"],
+                state=AdminState(row["state"]),
+                tags=tags,
+                node_tag=node_tag,
+            )
             yield (note["service"], name), line
 
 

@@ -95,7 +95,16 @@ class Server:
         """Return the server with another weight; itself if it has that. Called for thousands of servers at once."""
         if weight == self.weight:
             return self
-        return Server(self.name, self.id, self.address, self.port, weight, self.state, self.tags, self.node_tag)
+        return Server(
+            name=self.name,
+            id=self.id,
+            address=self.address,
+            port=self.port,
+            weight=weight,
+            state=self.state,
+            tags=self.tags,
+            node_tag=self.node_tag,
+        )
 
 
 @dataclass(frozen=True)
@@ -301,6 +310,12 @@ class Desired:
         """Return whether both have the same text; texts are compared only where structure and servers are the same."""
         is_alike = (self.structure, self.backends) == (other.structure, other.backends)
         return is_alike and (self.written is other.written or self.text == other.text)
+
+    def differs_only_in_servers(self, other: Desired) -> bool:
+        """Return whether both have the same structure, services and routes."""
+        hosts = self.contents and self.contents.hosts
+        other_hosts = other.contents and other.contents.hosts
+        return (self.structure, self.lines.keys(), hosts) == (other.structure, other.lines.keys(), other_hosts)
 
     def has_shares(self, backends: tuple[Backend, ...], forced: frozenset[ServerKey]) -> bool:
         """True if the state has these very backends; equal ones would take long to compare."""

@@ -333,12 +333,21 @@ def _line(name: str, member: Member, service: ServiceSettings, line: Server | No
     """Return the server line that the member's tags give; the same object if nothing has changed."""
     tags = member.tags_for(service.name, service.declared_as)
     shown = template_tags(member.tags, service.tags)
-    values = member.address, port, _weight(tags, service), tags.state, shown, _node_tag(member)
-    if line is None:
-        return Server(name, 0, *values)  # `ids.with_ids` assigns the id
-    if (line.address, line.port, line.weight, line.state, line.tags, line.node_tag) == values:
+    weight = _weight(tags, service)
+    node_tag = _node_tag(member)
+    values = member.address, port, weight, tags.state, shown, node_tag
+    if line is not None and (line.address, line.port, line.weight, line.state, line.tags, line.node_tag) == values:
         return line
-    return Server(name, line.id, *values)
+    return Server(
+        name=name,
+        id=0 if line is None else line.id,  # `ids.with_ids` assigns a new one
+        address=member.address,
+        port=port,
+        weight=weight,
+        state=tags.state,
+        tags=shown,
+        node_tag=node_tag,
+    )
 
 
 def _weight(tags: ServiceTags, service: ServiceSettings) -> int:

@@ -224,7 +224,14 @@ def inherited_lines(
     for service in services:
         static = template_servers.get(service.name, {})
         lines[service.name] = {
-            each.name: Server(each.name, each.id, each.address, each.port, _inherited_weight(each, service), each.state)
+            each.name: Server(
+                name=each.name,
+                id=each.id,
+                address=each.address,
+                port=each.port,
+                weight=_inherited_weight(each, service),
+                state=each.state,
+            )
             for each in running.backends.get(service.name, {}).values()
             if each.address is not None and each.name not in static
         }

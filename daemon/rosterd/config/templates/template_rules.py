@@ -148,7 +148,8 @@ def _trailing_whitespace(template: Template) -> Iterator[str]:
 def _samples(service: str) -> Iterator[Server]:
     """Yield servers that differ from those of other services, and stay the same when these come and go."""
     for number, (kind, address, weight, state) in enumerate(_KINDS, 1):
-        yield Server(f"sample-{service}-{kind}", 1000 + number, address, 20000 + number, weight, state)
+        name = f"sample-{service}-{kind}"
+        yield Server(name=name, id=1000 + number, address=address, port=20000 + number, weight=weight, state=state)
 
 
 # --- the rules --------------------------------------------------------------------------------------------------

@@ -74,9 +74,9 @@ def _host_routes(service: ServiceSettings) -> Sequence[Route]:
 
 
 SAMPLES = (
-    Server("sample-v4", 1, IPv4Address("192.0.2.1"), 1, 100, AdminState.READY),
-    Server("sample-v6", 2, IPv6Address("2001:db8::1"), 2, 100, AdminState.DRAIN),
-    Server("sample-off", 3, IPv4Address("192.0.2.2"), 3, 0, AdminState.MAINT),
+    Server(name="sample-v4", id=1, address=IPv4Address("192.0.2.1"), port=1, weight=100, state=AdminState.READY),
+    Server(name="sample-v6", id=2, address=IPv6Address("2001:db8::1"), port=2, weight=100, state=AdminState.DRAIN),
+    Server(name="sample-off", id=3, address=IPv4Address("192.0.2.2"), port=3, weight=0, state=AdminState.MAINT),
 )
 """A server of each kind for which a template may write different lines."""
 

@@ -116,7 +116,9 @@ class OverdueChecks:
         """Check a server whose check in HAProxy began at `since`. Give up when the next second check is due."""
         if seen.address is None:
             return
-        server = Server(seen.name, seen.id, seen.address, seen.port, seen.weight, seen.state)
+        server = Server(
+            name=seen.name, id=seen.id, address=seen.address, port=seen.port, weight=seen.weight, state=seen.state
+        )
         with suppress(TimeoutError):
             async with asyncio.timeout(now - since):
                 if await self.own_check(server, service):
