@@ -8,8 +8,8 @@ Rules:
   and stays beside it until the copy is on the disk: `recover` completes a copy that a crash interrupted.
 - The file is not written if the text is unchanged.
 - The map of host names, a file beside it, is always that of the text (`host_map`).
-- The last known good copy is a text that HAProxy was proven to run. It is in the state directory, so it survives
-  damage to the file.
+- The last known good copy is the last text that HAProxy has loaded, or was seen to run. An edit that is rejected after
+  its reload stays there until the reload back. The copy is in the state directory, so it survives damage to the file.
 - A text that HAProxy rejected is kept beside the file, so that the line numbers in HAProxy's messages can be looked up.
 - The file says that it is generated (`notice`). Callers pass and get texts without that comment, and no copy has it.
 - Before someone else's edit of the file is overwritten, the edited file is copied beside it. Only the last one is kept.
@@ -117,11 +117,11 @@ class ConfigFile:
         return self._text
 
     def read_good(self) -> str | None:
-        """Return the last text that HAProxy was proven to run; None if there never was one."""
+        """Return the last text that HAProxy has loaded; None if there never was one."""
         return _read(self.good)
 
     def known_good(self) -> str | None:
-        """Return the last text that HAProxy was proven to run; None if there never was one, or it cannot be read."""
+        """Return the last text that HAProxy has loaded; None if there never was one, or it cannot be read."""
         try:
             return self.read_good()
         except ConfigFileError:

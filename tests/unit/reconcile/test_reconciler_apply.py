@@ -92,7 +92,7 @@ async def test_reload_without_effect_rejects_the_candidate_and_restores_the_last
 
 
 async def test_difference_that_remains_after_a_reload_is_no_reason_for_another_reload(tmp_path: Path) -> None:
-    """Reloads would never end otherwise. The difference is logged, and the text is not kept as good."""
+    """Reloads would never end otherwise. The text counts as loaded, but its revision is not proven."""
     by_reload = SETTINGS.model_copy(update={"proxy": SETTINGS.proxy.model_copy(update={"apply_mode": "reload"})})
     async with loop_beside_haproxy(tmp_path, by_reload) as loop:
         loop.haproxy.leaves_out = frozenset({"web-1"})
@@ -102,6 +102,7 @@ async def test_difference_that_remains_after_a_reload_is_no_reason_for_another_r
         assert len(named(logs, "reload.failed")) == 1
         assert len(named(logs, "text.not_applied")) == 1
         assert loop.rollout.last_good is None
+        assert loop.file.read_good() == loop.file.read()
         assert loop.report().planned.ineffective != ()
 
 

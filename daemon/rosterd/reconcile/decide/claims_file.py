@@ -54,6 +54,7 @@ class ClaimsFile:
 
     def _stored(self, now: float) -> StoredJson[Claims]:
         def claims_in(found: Any) -> Claims:  # noqa: ANN401  any JSON value
+            # The sections only hide claims from an older release. A role is in one of them.
             rows = {**found["services"], **found.get(_PROTECTED, {}), **found.get(_PARTS, {})}
             return {role: _claim(role, row, now) for role, row in rows.items()}
 
