@@ -30,6 +30,7 @@ from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.installer import Checker, Installer
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket, observe
+from rosterd.proxy.validation import VALIDATION_HOLDS_S
 from testbed.frozen import freeze
 from testbed.haproxy_process import BINARY, HAProxyProcess, running_haproxy
 from testbed.loopback import free_address, free_port
@@ -130,7 +131,7 @@ async def test_valid_text_is_installed_and_served(
     assert has_no_candidate(haproxy)
 
 
-@pytest.mark.parametrize(("later_s", "checks"), [(0.1, 1), (1.0, 2)])
+@pytest.mark.parametrize(("later_s", "checks"), [(0.1, 1), (VALIDATION_HOLDS_S, 2)])
 async def test_text_that_was_just_written_is_not_checked_again(haproxy, file, tmp_path, later_s, checks):
     calls, binary, now = tmp_path / "calls", tmp_path / "counting", [0.0]
     binary.write_text(f'#!/bin/sh\necho >>{calls}\nexec {BINARY} "$@"\n', encoding="utf-8")

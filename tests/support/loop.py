@@ -158,6 +158,8 @@ class Loop:
     environ: Mapping[str, str] = field(default_factory=dict)
     min_servers: int = MANY_SERVERS
     """Minimum number of servers for which only the changed lines of a text are rendered, and changed servers read."""
+    patience_s: float | None = None
+    """By default a pass waits for its check, so that the number of passes does not depend on the machine."""
     connect: Connect = by_socket
     metrics: Metrics = field(default_factory=Metrics)
     own_check: OwnCheck = passes
@@ -202,6 +204,7 @@ class Loop:
                 own_check=self.own_check,
                 exact_check=self.own_check,
                 steps=self.steps,
+                patience_s=self.patience_s,
             )
         )
         self.parts = self.control.loop
@@ -239,7 +242,7 @@ def blueprint(settings: Settings, addition: str = "", *, template: str = TEMPLAT
 
 
 @asynccontextmanager
-async def loop_beside_haproxy(
+async def loop_beside_haproxy(  # noqa: PLR0913  options with defaults
     directory: Path,
     settings: Settings = SETTINGS,
     *,
@@ -247,6 +250,7 @@ async def loop_beside_haproxy(
     environ: Mapping[str, str] | None = None,
     min_servers: int = MANY_SERVERS,
     connect: Connect = by_socket,
+    patience_s: float | None = None,
 ) -> AsyncIterator[Loop]:
     """Start a fake HAProxy with an empty configuration, and build a loop beside it.
 
@@ -257,7 +261,16 @@ async def loop_beside_haproxy(
     haproxy.config.write_text("", encoding="utf-8")
     await haproxy.start()
     made = blueprint(settings, addition)
-    loop = Loop(directory, haproxy, settings, made, environ=environ or {}, min_servers=min_servers, connect=connect)
+    loop = Loop(
+        directory,
+        haproxy,
+        settings,
+        made,
+        environ=environ or {},
+        min_servers=min_servers,
+        connect=connect,
+        patience_s=patience_s,
+    )
     try:
         yield loop
     finally:

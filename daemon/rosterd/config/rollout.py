@@ -38,6 +38,9 @@ class OnTrial:
     """The error of the edit before it, which only a proof shows to be corrected."""
     error: str = ""
     shelved_until: float | None = None
+    is_validating: bool = False
+    """The edit needs no reload, and its commands wait for `haproxy -c`. Servers follow the last known good revision."""
+    is_valid: bool = False
 
 
 @dataclass(slots=True)
@@ -65,7 +68,16 @@ class Probation:
 
 
 class EditRollout:
-    """The only writer of an edit's state. `Edits` reports what the files hold, and the loop what HAProxy does."""
+    """The only writer of an edit's state. `Edits` reports what the files hold, and the loop what HAProxy does.
+
+    Which revision to read:
+
+    | for | read |
+    |---|---|
+    | what this pass renders | `in_force` |
+    | anything that acts or is stored, since a rejected edit must leave no trace | `last_good_or_candidate` |
+    | comparing an edit, and limits or timeouts that should follow an edit at once | `newest` |
+    """
 
     def __init__(self, candidate: ConfigRevision, good: ConfigRevision | None) -> None:
         """Start with a candidate, and the last known good revision from before a restart, if there is one."""
@@ -110,6 +122,14 @@ class EditRollout:
     def retry_at(self) -> float | None:
         """The time at which a shelved candidate is retried; None without one."""
         return self.state.shelved_until if isinstance(self.state, OnTrial) else None
+
+    @property
+    def is_validating(self) -> bool:
+        return isinstance(self.state, OnTrial) and self.state.is_validating
+
+    def needs_validation(self, revision: ConfigRevision) -> bool:
+        """True for an edit on trial that has yet to pass `haproxy -c`."""
+        return self.is_on_trial(revision) and isinstance(self.state, OnTrial) and not self.state.is_valid
 
     def in_force(self, now: float) -> ConfigRevision:
         """Return the revision to render with."""
@@ -169,6 +189,11 @@ class EditRollout:
         self.last_good = revision
         if self.candidate == revision:
             self.state = Applied()
+
+    def note_validation(self, revision: ConfigRevision, *, is_running: bool, has_passed: bool = False) -> None:
+        if self.is_on_trial(revision) and isinstance(self.state, OnTrial):
+            self.state.is_validating = is_running
+            self.state.is_valid = has_passed
 
     def reject(self, revision: ConfigRevision, error: str) -> None:
         """End the trial of this revision."""

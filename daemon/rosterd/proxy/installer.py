@@ -40,6 +40,7 @@ from rosterd.proxy.referenced_files.tracker import FileTracker
 from rosterd.proxy.reload import Master, ReloadProof, lacks_reason, with_reason
 from rosterd.proxy.runtime_api.master import Processes, Version
 from rosterd.proxy.start_check import needs_of, try_new_listeners, try_paths_and_rights
+from rosterd.proxy.validation import Passed, Validation
 from rosterd.system.event_loop import in_thread
 from rosterd.system.file_reader import FileReader, FilesHang
 from rosterd.system.state_writer import StateWriters
@@ -47,9 +48,6 @@ from rosterd.system.state_writer import StateWriters
 log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
-
-CHECK_HOLDS_S = 0.5
-"""A check also reads the files that the configuration names, so it holds only for a moment."""
 
 
 class ChecksConfig(Protocol):
@@ -98,16 +96,6 @@ class Followed:
     install_s: float
 
 
-@dataclass(frozen=True, slots=True)
-class _Passed:
-    """A check that a text has passed."""
-
-    text: str
-    warnings: tuple[str, ...]
-    took_s: float
-    ended_at: float
-
-
 class Installer:
     """One call at a time: its owner awaits each. `referenced` follows the files that the configuration reads."""
 
@@ -127,9 +115,7 @@ class Installer:
         self._clock = clock
         self._reader = FileReader()
         self._rejecting = asyncio.Lock()
-        self._passed: _Passed | None = None
-        """The last check, until a reload uses it."""
-        self._last_check_s = 0.0
+        self.validation = Validation(self.referenced.stamps_of, clock)
 
     def recover(self) -> None:
         """Complete what an earlier daemon or the replacement of a container has left: files, and lookups of names."""
@@ -194,33 +180,33 @@ class Installer:
         """
         processes = await (self.master.processes() if ends_oldest else self.ready_processes(max_old_workers))
         ended = sorted(processes.old_workers, key=lambda worker: worker.reloads)[max_old_workers - 1 :]
-        if not ended:
-            return await self._reload(text, processes, for_files=for_files)
-        ending = f"{text}global\n    mworker-max-reloads {ended[0].reloads}\n"
-        applied = await self._reload(ending, processes, for_files=for_files)
+        ending = f"global\n    mworker-max-reloads {ended[0].reloads}\n" if ended else ""
+        applied = await self._reload(text, ending, processes, for_files=for_files)
         for worker in ended:
             log.warning("old_worker.ended", pid=worker.pid, max_old_workers=max_old_workers)
-        with suppress(ProxyError):  # a later pass finds the difference, and writes the file
-            await self.follow(text)
         return applied
 
-    async def _reload(self, text: str, processes: Processes, *, for_files: bool) -> Applied:
-        """Check and install the text, load it, and note which files the new worker has."""
+    async def _reload(self, text: str, ending: str, processes: Processes, *, for_files: bool) -> Applied:
+        """Check and install the text, load it with `ending`, and note which files the new worker has."""
         before = self.file.read()
         referenced = self.referenced
-        passed = None if for_files else self._just_passed(text)
 
         async def install(usable: str) -> tuple[str, Followed]:
-            return usable, await self._follow(usable, passed if usable == text else None)
+            passed = self.validation.replay(usable) if is_validated else None
+            return usable, await self._follow(usable, passed)
 
         await self._check_start(text, processes.version)
         async with referenced.reloading(text) as versions:
-            installed, followed = await referenced.try_with_copies(text, install, to_reload=True)
-            self._passed = None
+            is_validated = await self.validation.holds_for(text)
+            installed, followed = await referenced.try_with_copies(text + ending, install, to_reload=True)
+            self.validation.forget()
             if for_files and referenced.rejections and not referenced.loadable:  # a new worker would be the same
                 raise ConfigRefused("\n".join(dict.fromkeys(each.error for each in referenced.rejections.values())))
             applied = await self._load(installed, processes, followed, before)
             await referenced.note_reload(applied.proof.worker_pid, installed, versions)
+        if ending:
+            with suppress(ProxyError):  # a later pass finds the difference, and writes the file
+                await self._follow(installed.replace(ending, ""), Passed(followed.warnings, followed.check_s))
         return applied
 
     async def _load(self, text: str, processes: Processes, followed: Followed, before: str | None) -> Applied:
@@ -304,7 +290,7 @@ class Installer:
         """
         return await self.referenced.try_with_copies(text, partial(self._follow, passed=None))
 
-    async def _follow(self, text: str, passed: _Passed | None) -> Followed:
+    async def _follow(self, text: str, passed: Passed | None) -> Followed:
         if text == self.file.read():
             passed = passed or await self._check(self.file.path, text)
             return Followed(passed.warnings, passed.took_s, install_s=0.0)
@@ -326,27 +312,24 @@ class Installer:
             remedy=f"make the change in {self.file.template}",
         )
 
-    def _just_passed(self, text: str) -> _Passed | None:
-        """A text may be checked or written while its reload waits. One check does for both."""
-        passed = self._passed
-        if passed is not None and passed.text == text and self._clock() < passed.ended_at + CHECK_HOLDS_S:
-            return passed
-        return None
+    async def validate(self, text: str) -> None:
+        """Check `text` as its reload would. That reload, or `check`, then takes the result and reports an error."""
+        with suppress(ProxyError):
+            async with self.referenced.reloading(text):
+                await self.referenced.try_with_copies(text, self._check_candidate, to_reload=True)
 
-    def can_check_ahead(self, text: str, wait_s: float) -> bool:
-        """Whether a reload in `wait_s` lacks a check, and one that begins now would end before it and still hold."""
-        return self._last_check_s < wait_s <= CHECK_HOLDS_S and self._just_passed(text) is None
+    async def check(self, text: str) -> Passed:
+        """Check `text`, and leave the file alone. Raises `ConfigRefused`, `ProxyBinaryError` or `ConfigFileError`."""
+        is_validated = await self.validation.holds_for(text)
 
-    async def check(self, text: str) -> tuple[str, ...]:
-        """Return HAProxy's warnings about `text`, without a change of the file.
+        async def check_once(usable: str) -> Passed:
+            return (self.validation.replay(usable) if is_validated else None) or await self._check_candidate(usable)
 
-        Raises `ConfigRefused`, `ProxyBinaryError` or `ConfigFileError`.
-        """
-        return await self.referenced.try_with_copies(text, self._check_candidate)
+        return await self.referenced.try_with_copies(text, check_once)
 
-    async def _check_candidate(self, text: str) -> tuple[str, ...]:
+    async def _check_candidate(self, text: str) -> Passed:
         async with self._candidate(text) as candidate:
-            return (await self._check(candidate, text)).warnings
+            return await self._check(candidate, text)
 
     async def confirm(self, text: str) -> None:
         """Keep `text`, which HAProxy is proven to run, as the last known good text. Does nothing if it already is."""
@@ -369,17 +352,12 @@ class Installer:
             if writing.exception() is None:
                 self.file.discard(writing.result())
 
-    async def _check(self, path: Path, text: str) -> _Passed:
+    async def _check(self, path: Path, text: str) -> Passed:
         """Check the file at `path`, which holds `text`."""
-        started = self._clock()
-        self._passed = None
         seen_by = self.master.process_context()
         directory = None if seen_by is None else seen_by.directory
-        warnings = await self._checker.check(path, shown_as=self.file.path, directory=directory)
-        ended = self._clock()
-        self._last_check_s = ended - started
-        self._passed = _Passed(text, warnings, self._last_check_s, ended)
-        return self._passed
+        run = partial(self._checker.check, path, shown_as=self.file.path, directory=directory)
+        return await self.validation.record(text, run)
 
     async def _restore(self, before: str | None, failure: ProxyError) -> None:
         """Restore the last known good text, or the text before the failure if none was ever proven."""

@@ -24,6 +24,7 @@ from rosterd.reconcile.apply.reloader import Reloader
 from rosterd.reconcile.apply.runtime_updater import RuntimeUpdater
 from rosterd.reconcile.apply.server_updater import ServerUpdater
 from rosterd.reconcile.apply.stage import ApplyStage
+from rosterd.reconcile.apply.validator import PATIENCE_S, Validator
 from rosterd.reconcile.apply.worker_limit import WorkerLimit
 from rosterd.reconcile.checks.connect_checks import ConnectChecks
 from rosterd.reconcile.checks.first_checks import FirstChecks
@@ -97,6 +98,8 @@ class Dependencies:
     exact_check: OwnCheck = passes_exactly
     """The same with exactly the service's TLS settings, for first checks and connect checks."""
     min_servers: int = MANY_SERVERS
+    patience_s: float | None = PATIENCE_S
+    """How long a pass waits for `haproxy -c`; None for as long as that takes."""
     steps: LongSteps = field(default_factory=LongSteps)
 
 
@@ -308,8 +311,12 @@ class ControlLoop:
             verdicts=self.verdicts,
             retries=self.retries,
             warnings=self._warnings,
+            patience_s=deps.patience_s,
             wake=self.wakeup.set,
             clock=clock,
+        )
+        self.validator = Validator(
+            writer=self.writer, installer=installer, rollout=self.rollout, verdicts=self.verdicts
         )
         self.worker_limit = WorkerLimit(
             installer=installer, history=self.reloads, limits=self._reload_limits, clock=clock
@@ -430,6 +437,7 @@ class ControlLoop:
             installer=deps.installer,
             renderer=deps.renderer,
             writer=self.writer,
+            validator=self.validator,
             verdicts=self.verdicts,
             history=self.reloads,
             warnings=self._warnings,
@@ -455,6 +463,7 @@ class ControlLoop:
             transitions=self.planner.transitions,
             servers=self.servers,
             writer=self.writer,
+            validator=self.validator,
             live_edit=self.live_edit,
             debounced=self.debounced,
             reloader=self.reloader,

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from rosterd.proxy.installer import CHECK_HOLDS_S
+from rosterd.proxy.validation import VALIDATION_HOLDS_S
 from rosterd.system.settling import FileChange
 from testbed.members import record
 from tests.support.loop import SETTINGS, blueprint, loop_beside_haproxy
@@ -39,9 +39,9 @@ async def test_rendering_counts_unless_another_change_arrives(tmp_path, render_s
 
 @pytest.mark.parametrize(
     ("line", "late_s", "checks", "is_applied"),
-    [("mode http", 0, 1, True), ("mode http", CHECK_HOLDS_S, 2, True), ("bogus", 0, 2, False)],
+    [("mode http", 0, 1, True), ("mode http", VALIDATION_HOLDS_S, 2, True), ("bogus", 0, 1, False)],
 )
-async def test_reload_takes_only_a_recent_check_that_has_passed(tmp_path, line, late_s, checks, is_applied):
+async def test_reload_takes_only_a_recent_check(tmp_path, line, late_s, checks, is_applied):
     async with loop_beside_haproxy(tmp_path) as loop:
         loop.members(record("web-1", "10.0.0.1"))
         await loop.turns(3)

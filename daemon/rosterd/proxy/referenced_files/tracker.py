@@ -292,6 +292,10 @@ class FileTracker:
         await self._note_loaded(pid, loaded, references)
         await self.track(text)
 
+    async def stamps_of(self, text: str) -> dict[str, Stamp | None]:
+        """Return the present stamps of the files that a configuration refers to."""
+        return {name: await self._stamp_of(reference) for name, reference in (await self._find(text)).items()}
+
     async def _stamp_of(self, reference: Reference) -> Stamp | None:
         try:
             return (await self.readers.run(reference.name, partial(state_of, reference))).stamp

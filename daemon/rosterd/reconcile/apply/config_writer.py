@@ -8,12 +8,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from contextlib import suppress
 from typing import Any, NamedTuple
 
 import structlog
 
-from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout
 from rosterd.errors import (
     ConfigRefused,
@@ -53,6 +51,7 @@ class ConfigWriter:
         verdicts: Verdicts,
         retries: Retries,
         warnings: KnownWarnings,
+        patience_s: float | None,
         wake: Callable[[], object],
         clock: Callable[[], float],
     ) -> None:
@@ -63,8 +62,9 @@ class ConfigWriter:
         self._background: asyncio.Task[None] | None = None
         """The only file operation in progress. Kept until it is awaited, so that its exception reaches the loop."""
         self.is_writing = False
-        self._validated: ConfigRevision | None = None
-        """The last edit that has passed `haproxy -c`, which is too slow to run in each pass."""
+        self._slow: asyncio.Task[None] | None = None
+        """The last operation that has outlasted the patience."""
+        self._patience_s = patience_s
         self._job = job
         self._disk = disk
         self._installer = installer
@@ -212,23 +212,12 @@ class ConfigWriter:
 
     # --- checking --------------------------------------------------------------------------------------------------
 
-    async def validate(self, outcome: Outcome) -> bool:
-        """Run `haproxy -c` once on an edit on trial, and return whether it passes. Any other revision passes."""
-        revision = outcome.revision
-        if self._rollout.is_on_trial(revision) and revision != self._validated:
-            await self.wait_for_file()
-            if await self._verdicts.attempt(self._installer.check(outcome.text), outcome) is None:
-                return False
-            self._validated = revision
-        return True
-
-    def check_soon(self, config: str) -> None:
+    def validate_soon(self, config: str) -> None:
         """Run `haproxy -c` in the background, so that a reload with this text need not."""
-        self._start(self._check_in_background(config))
+        self._start(self._validate_in_background(config))
 
-    async def _check_in_background(self, config: str) -> None:
-        with suppress(ProxyError):  # the reload checks again, and reports it
-            await self._installer.check(config)
+    async def _validate_in_background(self, config: str) -> None:
+        await self._installer.validate(config)
         self._wake_for_write()
 
     def check_files_soon(self, on_done: Callable[[float], object]) -> None:
@@ -254,6 +243,19 @@ class ConfigWriter:
         self._wake()
 
     # --- the background --------------------------------------------------------------------------------------------
+
+    async def rests_soon(self) -> bool:
+        """Wait a moment for the operation in progress. Return False if it goes on; its end then wakes the loop."""
+        task = self._background
+        if task is not None and task is not self._slow and not task.done():
+            await asyncio.wait({task}, timeout=self._patience_s)
+            if not task.done():
+                self._slow = task
+                task.add_done_callback(lambda _: self._wake())
+        if task is not None and not task.done():
+            return False
+        await self.wait_for_file()
+        return True
 
     async def wait_for_file(self) -> None:
         if self._background is not None:

@@ -25,6 +25,7 @@ from rosterd.reconcile.apply.debounced_reload import DebouncedReload
 from rosterd.reconcile.apply.file_reloads import FileReloads
 from rosterd.reconcile.apply.follow_up_reloads import FollowUpReloads
 from rosterd.reconcile.apply.runtime_updater import RuntimeUpdater
+from rosterd.reconcile.apply.validator import Validator
 from rosterd.reconcile.apply.worker_limit import WorkerLimit
 from rosterd.reconcile.journal.journal import Journal
 from rosterd.reconcile.journal.reload_history import ReloadHistory
@@ -47,6 +48,7 @@ class Reloader:
     installer: Installer
     renderer: IncrementalRenderer
     writer: ConfigWriter
+    validator: Validator
     verdicts: Verdicts
     history: ReloadHistory
     warnings: KnownWarnings
@@ -62,25 +64,29 @@ class Reloader:
 
     @property
     def due_times(self) -> tuple[float | None, ...]:
-        """When each scheduler needs the next pass."""
-        return self.debounced.due_at, self.file_reloads.due_at, self.follow_ups.due_at
+        """When each scheduler needs the next pass. A reload that is due and waits for its validation is woken."""
+        debounced_at = None if self.validator.is_awaited else self.debounced.due_at
+        return debounced_at, self.file_reloads.due_at, self.follow_ups.due_at
 
     async def reload_if_ready(self, plan: Reload, outcome: Outcome) -> None:
         """Make the debounced reload if it can start now. Until then, use the time to check its configuration."""
-        if await self.debounced.is_ready(plan):
-            await self._wait_for_writer()
+        if not await self.debounced.is_ready(plan):
+            self._validate_ahead(outcome)
+        elif await self._is_validated(outcome):
             await self.reload(plan, outcome)
-        elif not self.observer.silence.has_lost_socket:  # that reload begins with another text
-            self._check_ahead(outcome)
 
     async def reload_same_text(self, outcome: Outcome, *, is_idle: bool) -> None:
         """Make a reload that changes no line, if one is due and the pass `is_idle`."""
         if plan := await self.file_reloads.next_reload(self.haproxy.running, is_idle=is_idle):
+            if not await self._is_validated(outcome):
+                return
             self.journal.begin("file")
             self.journal.planned(plan)
             await self.reload(plan, outcome)
             self.file_reloads.finish()
         elif plan := await self.follow_ups.next_reload(self.haproxy.running, is_idle=is_idle):
+            if not await self._is_validated(outcome):
+                return
             self.journal.begin("reload")
             self.journal.planned(plan)
             await self.reload(plan, outcome)
@@ -143,7 +149,6 @@ class Reloader:
         return applied
 
     async def _load_same_text(self, plan: Reload, outcome: Outcome) -> Applied | None:
-        await self.writer.wait_for_file()
         limit, ends_oldest = self.worker_limit.room_for(plan.kind)
         if plan.is_for_files:
             loading = self.installer.reload(outcome.text, limit, ends_oldest=ends_oldest, for_files=True)
@@ -164,16 +169,17 @@ class Reloader:
         compare = partial(self.planner.record_reload, outcome.desired, pid, self.haproxy.running)
         return await self.steps.run(compare, members)
 
-    async def _wait_for_writer(self) -> None:
-        target = self.debounced.target
-        if self.writer.is_writing and target is not None:
-            await self.installer.parse_ahead(target.text)  # while the write's `haproxy -c` runs
-        await self.writer.wait_for_file()
+    async def _is_validated(self, outcome: Outcome) -> bool:
+        if self.observer.silence.has_lost_socket:  # that reload begins with another text, and no command gets through
+            await self.writer.wait_for_file()
+            return True
+        if self.writer.is_writing:
+            await self.installer.parse_ahead(outcome.text)  # while the write's `haproxy -c` runs
+        return await self.validator.is_done(outcome.desired)
 
-    def _check_ahead(self, outcome: Outcome) -> None:
+    def _validate_ahead(self, outcome: Outcome) -> None:
         debounced = self.debounced
-        if debounced.due_at is None or debounced.is_checked_ahead or debounced.is_postponed or self.writer.is_busy:
+        if debounced.due_at is None or debounced.is_checked_ahead or debounced.is_postponed:
             return
-        if self.installer.can_check_ahead(outcome.text, debounced.due_at - self.clock()):
-            debounced.is_checked_ahead = True
-            self.writer.check_soon(outcome.text)
+        if not self.observer.silence.has_lost_socket:
+            debounced.is_checked_ahead = self.validator.begin_ahead(outcome.desired, debounced.due_at - self.clock())

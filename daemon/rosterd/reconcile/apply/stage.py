@@ -4,8 +4,8 @@
 |---|---|
 | none, since HAProxy is away | writes the file from which it will start |
 | `Nothing` | proves the revision, and brings the file up to date |
-| `Runtime` | sends its commands; the file follows when the changes pause |
-| `Reload` | reloads once that is due, and sends commands meanwhile |
+| `Runtime` | sends its commands, those of an edit once it is valid; the file follows when the changes pause |
+| `Reload` | reloads once that is due and validated, and sends commands meanwhile |
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from rosterd.reconcile.apply.config_writer import ConfigWriter
 from rosterd.reconcile.apply.debounced_reload import DebouncedReload
 from rosterd.reconcile.apply.reloader import Reloader
 from rosterd.reconcile.apply.server_updater import ServerUpdater
+from rosterd.reconcile.apply.validator import Validator
 from rosterd.reconcile.decide.decider import Decider
 from rosterd.reconcile.journal.journal import Journal
 from rosterd.reconcile.observe.edit_reader import EditReader
@@ -56,6 +57,7 @@ class ApplyStage:
     transitions: Transitions
     servers: ServerUpdater
     writer: ConfigWriter
+    validator: Validator
     live_edit: LiveEdit
     debounced: DebouncedReload
     reloader: Reloader
@@ -74,12 +76,15 @@ class ApplyStage:
                 await self._write_for_start(goal.outcome)
             case Nothing():
                 await self._rest(planned, goal.outcome)
+            case Runtime() if goal.is_on_trial and self.rollout.is_validating and not self.rollout.goes_back:
+                await self._work_toward_validation(planned.meanwhile, goal)
             case Runtime():
                 await self._send_commands(plan, planned, goal)
             case Reload():
                 await self._work_toward_reload(plan, planned.meanwhile, goal)
         has_sent_nothing = isinstance(plan, Nothing) or (isinstance(plan, Runtime) and not plan.actions)
         await self.reloader.reload_same_text(goal.outcome, is_idle=has_sent_nothing and not goal.is_on_trial)
+        self.validator.end_pass()
         await self.live_edit.update(self.haproxy.running)
 
     def cancel_reload(self) -> None:
@@ -126,14 +131,33 @@ class ApplyStage:
 
     async def _send_commands(self, plan: Runtime, planned: Planned, goal: Goal) -> None:
         outcome = goal.outcome
-        if plan.actions and not await self.writer.validate(outcome):  # a rejected edit must leave no trace
-            self.wakeup.wake("rejection")
+        if plan.actions and not await self.validator.is_valid(outcome):  # a rejected edit must leave no trace
+            self._ask_for_new_plan()
             return
         await self.servers.apply(plan, outcome.desired)
         if is_settled(plan, self.transitions.slow_first_checks(self.clock())):
             await self._on_converged(planned, outcome)
         if not goal.is_on_trial:
             await self.writer.write_soon(outcome)
+
+    async def _work_toward_validation(self, meanwhile: Plan, goal: Goal) -> None:
+        await self._send_meanwhile(meanwhile, goal)
+        await self.validator.is_valid(goal.outcome)
+        if not self.rollout.is_validating:
+            self._ask_for_new_plan()
+
+    def _ask_for_new_plan(self) -> None:
+        """The last plan was made before the validation of an edit had begun, or had ended."""
+        if self.rollout.rejected is not None:
+            self.wakeup.wake("rejection")
+        else:
+            self.wakeup.set()
+
+    async def _send_meanwhile(self, meanwhile: Plan, goal: Goal) -> None:
+        if goal.proven is None or self.haproxy.running is None:
+            return
+        if isinstance(meanwhile, Runtime | Reload) and (meanwhile.actions or meanwhile.waits):
+            await self.servers.apply(meanwhile, goal.proven.desired)
 
     async def _work_toward_reload(self, plan: Reload, meanwhile: Plan, goal: Goal) -> None:
         """Reload once that is due. It may take minutes, so servers come and go `meanwhile`."""
@@ -143,9 +167,9 @@ class ApplyStage:
         self.debounced.request(goal.outcome.desired, at_once=at_once, quiet_s=quiet_s)
         proven = goal.proven
         running = self.haproxy.running
-        if proven is not None and running is not None:
-            if isinstance(meanwhile, Runtime | Reload) and (meanwhile.actions or meanwhile.waits):
-                await self.servers.apply(meanwhile, proven.desired)
+        await self._send_meanwhile(meanwhile, goal)
+        # A write has its own validation, which would take the place of the one that the reload waits for.
+        if proven is not None and running is not None and not self.validator.is_awaited:
             runs_its_revision = is_of_revision(proven.desired.structure, running.structure)
             if self.rollout.last_good is not None and runs_its_revision:
                 await self.writer.write_soon(proven)

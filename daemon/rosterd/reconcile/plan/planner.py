@@ -470,6 +470,10 @@ class _RemainingDifferences(NamedTuple):
     reasons: frozenset[Reason] = frozenset()
 
 
+def _with_meanwhile(planned: Planned, meanwhile: Planned) -> Planned:
+    return replace(planned, meanwhile=meanwhile.plan or Nothing(), finishing=meanwhile.finishing)
+
+
 class Planner:
     """Calls `next_plan` in each pass, with what it remembers of earlier passes."""
 
@@ -512,7 +516,10 @@ class Planner:
     def plan(self, goal: Goal, worker: WorkerState, now: float) -> Planned:
         outcome = goal.outcome
         on_trial = goal.is_on_trial and not self._rollout.goes_back
-        # While an edit waits for its reload, the servers follow the last good revision: see `_plan_meanwhile`.
+        # While an edit waits for its validation or its reload, the servers follow the last good revision.
+        if on_trial and self._rollout.is_validating:
+            self.planned = _with_meanwhile(Planned(Runtime((), ())), self._plan_meanwhile(goal.fallback, worker, now))
+            return self.planned
         waits_for_reload = on_trial and is_trial_by_reload(self._inputs(outcome, worker, now, on_trial=True))
         if not waits_for_reload:
             self._update_transitions(outcome, worker.running, now)
@@ -520,7 +527,7 @@ class Planner:
         planned = self._hold_survivors(next_plan(inputs), inputs, now)
         if isinstance(planned.plan, Reload):
             meanwhile = self._plan_meanwhile(goal.fallback, worker, now) if goal.is_on_trial else planned
-            planned = replace(planned, meanwhile=meanwhile.plan or Nothing(), finishing=meanwhile.finishing)
+            planned = _with_meanwhile(planned, meanwhile)
         self.planned = planned
         return planned
 
@@ -531,7 +538,8 @@ class Planner:
             return planned
         if isinstance(plan, Runtime) and self._survivors.have_refusals:
             return planned  # a new worker refuses a command only once it has got it
-        survivors = self._survivors.among(plan.reasons if isinstance(plan, Reload) else (), inputs.desired, now)
+        reasons = plan.reasons if isinstance(plan, Reload) else ()
+        survivors = self._survivors.record_plan(reasons, inputs.desired, now)
         if not survivors:
             return planned
         if self._survivors.are_held(now):
@@ -577,7 +585,7 @@ class Planner:
         return f"it still differs: {details}" if left else ""
 
     def _plan_meanwhile(self, fallback: Outcome | None, worker: WorkerState, now: float) -> Planned:
-        """Return the plan by the last good revision while an edit on trial waits for its reload."""
+        """Return the plan by the last good revision while an edit on trial waits."""
         if fallback is None or worker.running is None:
             return Planned(Nothing())
         self._update_transitions(fallback, worker.running, now)

@@ -35,8 +35,8 @@ class Survivors:
     def record_reload(self, reasons: tuple[Reason, ...], desired: Desired) -> None:
         self._unjudged = _Reloaded(frozenset(reasons), desired)
 
-    def among(self, reasons: tuple[Reason, ...], desired: Desired, now: float) -> tuple[Reason, ...]:
-        """Return those of a plan's reasons that have survived. It is called with each plan, also without reasons."""
+    def record_plan(self, reasons: tuple[Reason, ...], desired: Desired, now: float) -> tuple[Reason, ...]:
+        """Record each plan, also one without reasons, and return those of its reasons that have survived."""
         reloaded = self._unjudged
         self._unjudged = None
         if reloaded is not None:
@@ -47,7 +47,7 @@ class Survivors:
         known = self._survived
         if known is None:
             return ()
-        if not _differ_only_in_servers(desired, known.desired):
+        if not desired.differs_only_in_servers(known.desired):
             self._retry_at = now
         return tuple(replace(reason, has_survived=True) for reason in reasons if reason in known.reasons)
 
@@ -64,7 +64,7 @@ class Survivors:
         """Back off from the reasons that are there again, be they the reload's own or those that were held."""
         before = self._survived.reasons if self._survived else frozenset()
         again = (reloaded.reasons | before).intersection(reasons)
-        if not again or not _differ_only_in_servers(desired, reloaded.desired):
+        if not again or not desired.differs_only_in_servers(reloaded.desired):
             return
         # Only the texts are compared, since a plan has effective weights and a reload the configured ones.
         if desired.text != reloaded.desired.text:  # a member has changed meanwhile, which may be the new cause
@@ -72,9 +72,3 @@ class Survivors:
         self._survived = _Reloaded(again, desired)
         self._wait_s = min(2 * self._wait_s or FIRST_RETRY_S, MAX_RETRY_S)
         self._retry_at = now + self._wait_s
-
-
-def _differ_only_in_servers(one: Desired, other: Desired) -> bool:
-    hosts = one.contents and one.contents.hosts
-    other_hosts = other.contents and other.contents.hosts
-    return (one.structure, one.lines.keys(), hosts) == (other.structure, other.lines.keys(), other_hosts)

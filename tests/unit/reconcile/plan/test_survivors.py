@@ -20,7 +20,7 @@ EDITED = replace(ONE, structure="edited")
 def survived():
     survivors = Survivors()
     survivors.record_reload((GHOST,), ONE)
-    assert survivors.among((GHOST,), ONE, 0) == (GHOST,)
+    assert survivors.record_plan((GHOST,), ONE, 0) == (GHOST,)
     return survivors
 
 
@@ -28,25 +28,25 @@ def test_wait_doubles_up_to_its_limit():
     survivors, now = Survivors(), 0
     for attempt in range(10):
         survivors.record_reload((GHOST,), ONE)
-        survivors.among((GHOST,), ONE, now)
+        survivors.record_plan((GHOST,), ONE, now)
         now += min(FIRST_RETRY_S * 2**attempt, MAX_RETRY_S)
         assert survivors.are_held(now - 1)
         assert not survivors.are_held(now)
-        assert survivors.among((GHOST,), ONE, now) == (GHOST,), "the problem lasts during the retry"
+        assert survivors.record_plan((GHOST,), ONE, now) == (GHOST,), "the problem lasts during the retry"
 
 
 def test_join_keeps_the_hold_and_its_own_reason_is_free():
     survivors = survived()
-    assert survivors.among((GHOST, OTHER), TWO, 1) == (GHOST,)
+    assert survivors.record_plan((GHOST, OTHER), TWO, 1) == (GHOST,)
     assert survivors.are_held(1)
 
 
 def test_edit_ends_the_hold_and_its_reload_counts_as_an_attempt():
     survivors = survived()
-    survivors.among((OTHER,), EDITED, 1)
+    survivors.record_plan((OTHER,), EDITED, 1)
     assert not survivors.are_held(1)
     survivors.record_reload((OTHER,), EDITED)
-    assert survivors.among((GHOST,), EDITED, 2) == (GHOST,)
+    assert survivors.record_plan((GHOST,), EDITED, 2) == (GHOST,)
     assert survivors.are_held(2)
 
 
@@ -54,13 +54,13 @@ def test_same_words_for_a_later_change_have_not_survived():
     for changed in (TWO, EDITED):
         survivors = Survivors()
         survivors.record_reload((OTHER,), ONE)
-        assert survivors.among((OTHER,), changed, 0) == ()
+        assert survivors.record_plan((OTHER,), changed, 0) == ()
 
 
 def test_reason_that_has_ended_starts_anew():
     survivors = survived()
-    survivors.among((), ONE, 1)
-    assert survivors.among((GHOST,), ONE, 2) == ()
+    survivors.record_plan((), ONE, 1)
+    assert survivors.record_plan((GHOST,), ONE, 2) == ()
     survivors.record_reload((GHOST,), ONE)
-    survivors.among((GHOST,), ONE, 3)
+    survivors.record_plan((GHOST,), ONE, 3)
     assert not survivors.are_held(3 + FIRST_RETRY_S)
