@@ -61,6 +61,7 @@ def test_restore_brings_back_contents_rights_and_links(site, tmp_path):
     assert site.installed()["unrelated"] == before["unrelated"]
     assert (tmp_path / "elsewhere").read_text() == "192.0.2.1\n"
     assert not apply(site)["changed"]
+    assert apply(site, "--dry-run")["matches"] == {"nodes": {"role": "backend"}}
 
 
 def test_new_harm_is_refused_unless_it_is_accepted(site):

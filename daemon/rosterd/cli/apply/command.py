@@ -60,12 +60,12 @@ def apply(request: Request) -> int:
             daemon = Daemon(request.settings_file)
             user = _user_of(daemon)
             changes = edit.changes_of(edit.read_edit(request.public, request.private, user.pw_gid), request.folder)
-            _validate_and_install(request, changes, daemon, user)
+            tried = _validate_and_install(request, changes, daemon, user)
     except (RosterdError, OSError) as error:
         message = _in_words(error)
-        _print_outcome(request, changes, message)
+        _print_outcome(request, changes, None, message)
         raise EditRefused(message) from None
-    _print_outcome(request, changes, None)
+    _print_outcome(request, changes, tried, None)
     return 0
 
 
@@ -80,17 +80,18 @@ def _user_of(daemon: Daemon) -> pwd.struct_passwd:
 
 def _validate_and_install(
     request: Request, changes: Sequence[edit.Change], daemon: Daemon, user: pwd.struct_passwd
-) -> None:
+) -> Tried:
     keepalived = checked_port.configuration()
     tried = Trial(request.settings_file, changes, user, keepalived, request.accepted).run()
     if request.is_dry_run or not changes:
-        return
+        return tried
     _on_stop_signals(signal.default_int_handler)
     with checked_port.moving_to(tried.moved_check, keepalived):
         if (haproxy := HAProxy(Path(tried.runtime_socket))).runs():
             _LiveEdit(request, changes, daemon, haproxy, haproxy.worker()).make(tried)
         else:
             edit.install(changes, request.folder)
+    return tried
 
 
 def _on_stop_signals(handler: signal._HANDLER) -> None:
@@ -179,11 +180,12 @@ def _warn(text: str) -> None:
     click.echo(f"rosterd: warning: {text}", err=True)
 
 
-def _print_outcome(request: Request, changes: Sequence[edit.Change], error: str | None) -> None:
+def _print_outcome(request: Request, changes: Sequence[edit.Change], tried: Tried | None, error: str | None) -> None:
     diff = [line for change in changes for line in edit.diff_of(change, request.folder)] if request.shows_diff else []
     names = [] if error else sorted(str(change.name) for change in changes)
     if request.as_json:
-        click.echo(json.dumps({"changed": bool(names), "changes": names, "diff": diff, "error": error}, indent=2))
+        outcome = {"changed": bool(names), "changes": names, "diff": diff, "error": error}
+        click.echo(json.dumps({**outcome, "matches": tried.matches if tried else {}}, indent=2))
         return
     for line in diff:
         click.echo(line)

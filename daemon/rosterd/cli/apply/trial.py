@@ -14,7 +14,7 @@ import os
 import pwd
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import closing, redirect_stdout, suppress
 from dataclasses import asdict, dataclass
 from multiprocessing.connection import Connection
@@ -51,6 +51,8 @@ class Tried:
     """The services that need no server."""
     moved_check: str
     """Where keepalived has to check HAProxy; empty if it can stay."""
+    matches: Mapping[str, Mapping[str, str]]
+    """The tags by which each service takes members."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +128,7 @@ class Trial:
             runtime_socket=str(loaded.proxy.runtime_socket),
             optional_services=[each.name for each in loaded.services if each.name not in needed],
             moved_check=shared_address.moved_check(self.keepalived, checked.revision.listeners, read_addresses()),
+            matches={each.name: dict(each.match) for each in loaded.services if each.match},
         )
 
 
