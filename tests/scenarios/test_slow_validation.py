@@ -42,7 +42,7 @@ class Site(Balancer):
         self.edit_template(EDIT % self.page)
 
     def edit_until_gate_opens(self):
-        self.edit(f"until [ -e {self.gate} ]; do sleep 0.05; done\n")
+        self.edit(f"for _ in $(seq 2400); do [ -e {self.gate} ] && break; sleep 0.05; done\n")
         self.until(lambda: self.checks, "the edit's validation")
 
     def wait_edited(self):
