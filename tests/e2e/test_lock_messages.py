@@ -15,6 +15,7 @@ from uuid import uuid4
 
 import pytest
 
+from rosterd_node.lock import protocol
 from rosterd_node.lock.log_keeper import MAX_TOTAL_BYTES
 from testbed.containers.hosts import attempt, run
 from testbed.containers.lab import needs_lab
@@ -122,7 +123,7 @@ def test_lock_greets_and_stores_the_history_and_the_ledger(wiki: Wiki) -> None:
     for digest in ("kept", "outdated"):
         (shipped / digest).mkdir(parents=True)
     with locked(wiki) as lock:
-        assert lock.greeting[0] == wiki.start["greeting"][0] == "this guard keeps a ledger\n"
+        assert json.loads(lock.greeting[0]) == {"version": protocol.VERSION}
         lock.send(wiki.message("sign of life"))
         lock.send(records)
         assert {name: (wiki.folder / f"{name}.json").read_text() for name in records} == records

@@ -1,18 +1,15 @@
-"""A list in the folder `rosterd/` reaches HAProxy through `rosterctl setup`, on two balancers of 0.6.0 and of today."""
+"""A list in the folder `rosterd/` reaches HAProxy through `rosterctl setup`, on two balancers."""
 
 import pytest
 
 from testbed.containers.lab import needs_lab
 from testbed.containers.quick_start import failed
-from testbed.containers.released import images_of, rosterctl_of
 from testbed.polling import until
-from tests.compat.releases import install
 from tests.e2e.laptop import Checkout, Laptop
 from tests.e2e.readme import until_served, usual_images
 
 pytestmark = [needs_lab, pytest.mark.minutes, pytest.mark.release]
 
-WITHOUT_RELOAD_COMMAND = "6f6d7b23"
 PROJECT = """name: shop
 x-rosterd:
   hosts: [ssh://web1, ssh://web2]
@@ -34,11 +31,11 @@ NOBODY = "192.0.2.1\n"
 class Shop:
     """Two hosts with a balancer each, and a checkout whose template reads the list."""
 
-    def __init__(self, lab, images, program="rosterctl"):
+    def __init__(self, lab, images):
         self.lab = lab
         self.laptop = Laptop(lab, images)
         self.hosts = [self.laptop.add_host(name, images) for name in ("web1", "web2")]
-        self.checkout = Checkout(self.laptop, self.laptop.home / "shop", program)
+        self.checkout = Checkout(self.laptop, self.laptop.home / "shop")
         self.checkout.write("compose.yaml", PROJECT)
         self.checkout.write("rosterd/rosterd.toml", SETTINGS)
         self.checkout.write("rosterd/haproxy.cfg.j2", TEMPLATE)
@@ -77,12 +74,3 @@ def test_setup_returns_once_every_balancer_has_the_list(lab):
         shop.send_list(blocks=False)
     print(f"{len(failed(responses))} of {len(responses)} requests have failed")  # noqa: T201
     assert failed(responses) == []
-
-
-def test_setup_reloads_a_balancer_that_lacks_the_command(lab, tmp_path):
-    release = install(WITHOUT_RELOAD_COMMAND, tmp_path)
-    old_images = "ROSTERD_BALANCER_IMAGE=released-balancer ROSTERD_REGISTRAR_IMAGE=released-registrar"
-    shop = Shop(lab, usual_images() | images_of(release), f"{old_images} rosterctl")
-    Checkout(shop.laptop, shop.checkout.folder, rosterctl_of(release)).run("setup")
-    shop.send_list(blocks=True)
-    assert "too old" in shop.checkout.run("reload", 7)

@@ -1,4 +1,4 @@
-"""Snapshots of a real SQLite database whose file is mounted alone, on today's host and on one of 0.6.0."""
+"""Snapshots of a real SQLite database whose file is mounted alone."""
 
 from __future__ import annotations
 
@@ -9,12 +9,9 @@ import pytest
 
 from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab, needs_lab
-from testbed.containers.released import images_of, rosterctl_of
-from testbed.containers.workstation import ROSTERCTL
 from testbed.polling import until
-from tests.compat.releases import V0_6, install
 from tests.e2e.journal import listed_snapshots
-from tests.e2e.readme import usual_images, write_project
+from tests.e2e.readme import write_project
 
 pytestmark = [needs_lab, pytest.mark.release, pytest.mark.stored_data]
 
@@ -100,23 +97,3 @@ def test_the_way_back_outlasts_failed_rollbacks_and_has_every_row(lab: Lab, web:
     orders.run(rollback)
     assert orders.read() == "1 ok 53"
     assert "release 1 " in orders.run("rosterctl snapshots").splitlines()[-1]
-
-
-def test_a_host_of_0_6_restores_a_sound_file_and_is_asked_about_the_way_back(lab: Lab, tmp_path: Path) -> None:
-    release = install(V0_6, tmp_path)
-    host = lab.add("old", usual_images() | images_of(release))
-    host.install("rosterctl", ROSTERCTL)
-    orders = Orders(lab, host)
-    orders.run(f"env {rosterctl_of(release)} setup")
-    orders.deploy(1)
-    orders.write(50)
-    orders.deploy(2)  # snapshot 2, without what was only in the WAL
-    upgraded = orders.read()
-    orders.write(43)
-    orders.run("rosterctl restore-snapshot 2 --yes")  # snapshot 3
-    assert orders.read() == upgraded
-    orders.write(43)  # a checkpoint brings the migration into the file
-
-    for _ in range(2):
-        orders.run("rosterctl rollback --watch 0 --accept old-snapshot", 1)  # snapshots 4 to 7
-    assert "deletes snapshot 2" in orders.run("rosterctl rollback --watch 0", 2)

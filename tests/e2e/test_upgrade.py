@@ -1,4 +1,7 @@
-"""The life of a cluster that a release has set up: mixed versions, then docs/guide/backup.md, all over ssh."""
+"""The life of a cluster that a release has set up, over ssh: its upgrade, and then docs/guide/backup.md.
+
+The last release also works beside this one.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from testbed.containers.lasting import lasting_connections, start_lasting_app
 from testbed.containers.quick_start import failed
 from testbed.containers.released import images_of, rosterctl_of
 from testbed.polling import until
-from tests.compat.releases import V0_5, Release, install, since, sparing
+from tests.compat.releases import LAST, V0_5, Release, install, since, sparing
 from tests.e2e.journal import journal_site, listed_snapshots, read_journal, write_journal
 from tests.e2e.laptop import Checkout, Laptop
 from tests.e2e.readme import rosterd, running_balancers, until_served, usual_images, write_project
@@ -92,11 +95,13 @@ class Journal:
     def read(self) -> list[str]:
         return read_journal(self._cluster.lab, self._cluster.web1)
 
-    def use_old_hosts(self) -> None:
-        """Today's client reads what the release has stored, and has the release's lock store more."""
+    def store(self) -> None:
         self.deploy(self.old, "my-app")
         write_journal(self._cluster.web1)
         self.deploy(self.old, "other-app")  # snapshot 2
+
+    def use_old_hosts(self) -> None:
+        """Today's client reads what the release has stored, and has the release's lock store more."""
         before = self._cluster.starts("journal")
         self.new.run("deploy")
         assert self._cluster.starts("journal") == before
@@ -104,11 +109,14 @@ class Journal:
         assert self.read() == ["2", "migrated-1", "written-1", "migrated-2"]
         assert "started with 1" in self.new.run("logs --release 1")
 
-    def use_new_hosts(self) -> None:
-        """Today's lock restores what the release has stored, and obeys the release's client."""
+    def restore(self) -> None:
+        """Today's lock restores what the release has stored."""
         write_journal(self._cluster.web1)
-        self.new.run("restore-snapshot 2 --yes")  # snapshot 5
+        self.new.run("restore-snapshot 2 --yes")  # snapshot 5, after `use_old_hosts`
         assert self.read() == ["2", "migrated-1", "written-1", "migrated-2"]
+        assert "started with 1" in self.new.run("logs --release 1")
+
+    def use_old_client(self) -> None:
         self.old.run("restore-snapshot 5 --yes")  # snapshot 6
         self.deploy(self.old, "broken-app", 1)  # snapshots 7 and 8; an undone release replaces only 4
         assert self.read() == ["2", "migrated-1", "written-1", "migrated-2", "written-2"]
@@ -120,7 +128,7 @@ class Journal:
 
 
 def retire(host: Host, short_id: str) -> list[str]:
-    """Retire a container as rosterctl 0.6.0 does, and return all that the host has stored."""
+    """Retire a container as rosterctl does, and return all that the host has stored."""
     host.docker("exec", "rosterd-agent", "python", "-m", "rosterd_node.hosts.retire", short_id)
     stored = host.docker("exec", "--user=rosterd", "rosterd-agent", "cat", "/var/lib/cluster/retired.json")
     return json.loads(stored)["containers"]
@@ -141,20 +149,30 @@ def test_cluster_of_a_release_is_taken_over_upgraded_and_restored(lab: Lab, tmp_
     cluster.deploy(cluster.old, "1")
     database = cluster.starts("shop-db")
     with lab.stranger.traffic(cluster.web1.address, rate=10, methods=("GET", "POST")) as responses:
-        use_new_client_with_old_hosts(cluster)
+        if commit == LAST:
+            use_new_client_with_old_hosts(cluster)
+        else:
+            assert "older than 0.12.0" in cluster.new.run("restart app", 2)
         if journal:
-            journal.use_old_hosts()
+            journal.store()
+            if commit == LAST:
+                journal.use_old_hosts()
             retire(cluster.web2, "a" * 12)
         assert json.loads(rosterd(cluster.web1, "status --json"))["version"] == release.version
         upgrade(cluster)
-        use_both_clients_with_new_hosts(cluster)
+        use_new_hosts(cluster, cluster.old if commit == LAST else cluster.new)
         if journal:
-            journal.use_new_hosts()
+            journal.restore()
+            if commit == LAST:
+                journal.use_old_client()
             assert retire(cluster.web2, "b" * 12) == ["a" * 12, "b" * 12]
     assert failed(responses) == []
     restore_on_an_empty_host(cluster)
     assert cluster.starts("shop-db") == database
-    assert cluster.new.outcomes() == cluster.old.outcomes() == ["kept"] * 7
+    if commit == LAST:
+        assert cluster.new.outcomes() == cluster.old.outcomes() == ["kept"] * 7
+    else:
+        assert cluster.new.outcomes() == ["kept"] * 5
 
 
 def use_new_client_with_old_hosts(cluster: Cluster) -> None:
@@ -183,12 +201,12 @@ def upgrade(cluster: Cluster) -> None:
     assert cluster.starts("shop") == before
 
 
-def use_both_clients_with_new_hosts(cluster: Cluster) -> None:
+def use_new_hosts(cluster: Cluster, client: Checkout) -> None:
     cluster.old.run("setup", 2)  # a downgrade needs consent
     cluster.deploy(cluster.new, "3")
-    cluster.roll_back(cluster.old, "1")
-    cluster.deploy(cluster.old, "4", watch_s=1)
-    cluster.old.run("status")
+    cluster.roll_back(client, "1")
+    cluster.deploy(client, "4", watch_s=1)
+    client.run("status")
 
 
 def restore_on_an_empty_host(cluster: Cluster) -> None:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from rosterd.releases.script import engines_in
 from rosterd_ctl.remote.deploys import Deploys
 from rosterd_ctl.remote.hosts import Host
@@ -14,10 +12,9 @@ from tests.support.deploying import MAX_STEPS, LocalEngine, ask
 cluster = deploying.cluster
 
 
-@pytest.mark.parametrize("knows_protocol", [True, False])
-def test_deploy_outlasts_its_connection_and_a_cancellation_its_client(cluster, knows_protocol):
+def test_deploy_outlasts_its_connection_and_a_cancellation_its_client(cluster):
     balancers, site = cluster(2, replicas=1)
-    engine = LocalEngine(balancers[0].daemon, knows_protocol=knows_protocol)
+    engine = LocalEngine(balancers[0].daemon)
     deploys = Deploys(Host("", engine, "web1", "", "", ""))
     request, state, messages = Request("shop/app", "ann", ("web1",), Judging()), "", []
 
@@ -45,4 +42,4 @@ def test_deploy_outlasts_its_connection_and_a_cancellation_its_client(cluster, k
         deploys.send(Cancel(number, state))
 
     balancers[0].until(lambda: versions() == {"1"}, "the switch back")
-    assert len(engine.programs) == (2 if knows_protocol else 1)
+    assert len(engine.programs) == 2

@@ -121,17 +121,13 @@ class Run:
 class LocalEngine:
     """Runs the commands for the balancer's container on this machine."""
 
-    def __init__(self, daemon, *, knows_protocol=True):
+    def __init__(self, daemon):
         self.daemon, self.programs = daemon, []
-        self.options = [f"--settings={daemon.settings_file}", *([] if knows_protocol else ["--protocol=0"])]
+        self.options = [f"--settings={daemon.settings_file}"]
 
     def converse(self, _container, command):
         self.programs.append(Program([*PROGRAM, *command[1:], *self.options], os.environ | dict(self.daemon.environ)))
         return self.programs[-1]
-
-    def execute(self, _container, command):
-        done = self.daemon.command(*command[1:])
-        return done.returncode, done.stdout, done.stderr
 
     def container(self, _name):
         return {}

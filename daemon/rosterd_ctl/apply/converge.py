@@ -282,9 +282,7 @@ class Convergence:
         records.save()
         # One host is enough, since the balancers read the lists of all.
         if not any(in_parallel(lambda host: _has_retired(host, ids), self._hosts)):
-            print_message(
-                f"warning: a host that returns may serve a replaced version, until {rosterctl('setup')} and a release"
-            )
+            print_message("warning: a host that returns may serve a replaced version, until the next release")
 
     # --- the outcome -----------------------------------------------------------------------------------------------
 
@@ -372,7 +370,8 @@ class Convergence:
 def _has_retired(host: Host, ids: Sequence[str]) -> bool:
     """Have a host store the retired containers, and return whether it has."""
     try:
-        return retire(host, ids)
+        retire(host, ids)
     except FAILURES as error:
         print_message(f"warning: {describe_error(error)}")
         return False
+    return True

@@ -21,7 +21,6 @@ _LASTING_QUESTIONS: Final = (
     Check.SHARED_DATA,
     Check.SQLITE_WAL,
     Check.UNCHECKED_FILES,
-    Check.OLD_SNAPSHOT,
     Check.SHARED_ROUTE,
 )
 """They are about how a service is, and not about one change. So the service can answer them for good."""

@@ -89,8 +89,6 @@ class Check(Enum):
     ABANDONED_COPY = "abandoned-copy", ASK, ASK, None, _MOVES
     COPY_DATA = "copy-data", NOTE, NOTE, None, _MOVES
     BLOCKED_SNAPSHOT = "blocked-snapshot", REFUSE, REFUSE, REFUSE, _SNAPSHOTS
-    LAST_SNAPSHOT = "last-snapshot", ASK, ASK, None, _SNAPSHOTS
-    OLD_SNAPSHOT = "old-snapshot", ASK, ASK, None, _SNAPSHOTS
     NO_DATA_UNDO = "no-data-undo", NOTE_ONCE, NOTE_ONCE, None, _SNAPSHOTS
 
     # Routes

@@ -267,6 +267,7 @@ class Session:
 
     def carry_out(self, change: Change) -> None:
         """Ask, lock, check that the plan still holds, act and verify. Raises CtlError."""
+        self._require_current_hosts()
         self._ask(change.question())
         if self.options.is_dry_run:
             return
@@ -278,6 +279,10 @@ class Session:
                 self._recover_after_agreement(records)
             change.act(records)
         change.verify()
+
+    def _require_current_hosts(self) -> None:
+        for host in self.hosts:
+            host.require_current()
 
     def _ask(self, question: Question) -> None:
         """Return if the user agrees. Raises Refused."""
@@ -334,6 +339,7 @@ class Session:
     # --- an unfinished release -------------------------------------------------------------------------------------
 
     def _recover_before_plan(self) -> None:
+        self._require_current_hosts()
         with self._locked() as locks:
             self.found.read()
             if self.seen.history.unfinished is None:  # its run was alive, and has just ended

@@ -19,9 +19,6 @@ from rosterd_ctl.remote.serving import SHORT_ID, Serving
 if TYPE_CHECKING:
     from rosterd.api import schema
 
-NO_SUCH_MODULE: Final = 1
-"""The exit code of `python -m`."""
-
 _GET_FROM_DAEMON: Final = r"""
 grep -qsw admin /etc/rosterd/local/rosterd.toml && exit
 printf 'GET %s HTTP/1.0\r\nHost: 127.0.0.1:9780\r\n\r\n' "$0" | socat -t5 - TCP:127.0.0.1:9780,shut-none
@@ -54,16 +51,15 @@ def possible_traffic_reason(hosts: Sequence[Host], deploy: str) -> str:
     return hold_problem({host.name: view for host, view in zip(balancers, views, strict=True)}, deploy)
 
 
-def retire(host: Host, container_ids: Collection[str]) -> bool:
+def retire(host: Host, container_ids: Collection[str]) -> None:
     """Have a host tell all balancers, for good, that these containers of any host must get no requests.
 
-    Return False if the host's rosterd is too old for that. Raises one of `FAILURES` if the host has not stored them.
+    Raises one of `FAILURES` if the host has not stored them.
     """
     short_ids = sorted(container_id[:SHORT_ID] for container_id in container_ids)
     exit_code, _, errors = host.engine.execute(AGENT, ["python", "-m", "rosterd_node.hosts.retire", *short_ids])
-    if exit_code not in (0, NO_SUCH_MODULE):
+    if exit_code:
         raise CtlError(f"{host.name} has not stored the retired containers: {errors.strip()}")
-    return exit_code == 0
 
 
 def read_view(host: Host) -> View:

@@ -6,6 +6,7 @@ import contextlib
 import io
 import json
 import posixpath
+import re
 import tarfile
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
@@ -40,6 +41,9 @@ from rosterd_node.lock import swap
 
 AGENT: Final = "rosterd-agent"
 BALANCER: Final = "rosterd-balancer"
+OLDEST_PEER: Final = (0, 12, 0)
+"""The last release. `setup` upgrades any other."""
+_VERSION_LABEL: Final = "org.opencontainers.image.version"
 _NO_NETWORK_LEFT: Final = ("non-overlapping IPv4 address pool", "address pools have been fully subnetted")
 """The words of older and of newer engines."""
 
@@ -58,6 +62,21 @@ class Host:
     """There is one while this run has the project's lock here."""
     former_address: str = ""
     """The address that it has lost before it took this one."""
+    version: str = ""
+    """From the label of its image, where a user's own build may have any word."""
+
+    def require_current(self) -> None:
+        """Raise Refused if its rosterd is known to be older than the last release."""
+        release = re.fullmatch(r"(\d+)\.(\d+)\.(\d+)", self.version)
+        if release and tuple(map(int, release.groups())) < OLDEST_PEER:
+            raise self.too_old()
+
+    def too_old(self) -> Refused:
+        oldest = ".".join(map(str, OLDEST_PEER))
+        return Refused(
+            f"rosterd on {self.name} is older than {oldest}: "
+            f"run {rosterctl('setup')}, which upgrades the hosts that x-rosterd names"
+        )
 
     def containers(self, project: str, service: str = "") -> list[Container]:
         labels = [f"{PROJECT}={project}", f"{ONE_OFF}=False"]
@@ -189,7 +208,8 @@ def member_at(url: str, engine: Engine) -> Host | None:
         return None
     fields = json.loads(stored)
     host = Host(url, engine, fields["name"], fields["address"], fields["settings"], agent["Image"])
-    return replace(host, former_address=fields.get("former_address", ""))
+    labels = agent["Config"]["Labels"] or {}
+    return replace(host, former_address=fields.get("former_address", ""), version=labels.get(_VERSION_LABEL, ""))
 
 
 def _read_agent_file(engine: Engine, path: Path) -> bytes | None:

@@ -30,7 +30,7 @@ class Server:
     is_retired: bool = False
     """It never gets a request again, so no release can use it. It may have been removed since."""
     urls: tuple[str, ...] = ()
-    """Where clients reach its sites. A balancer of 0.5.0 does not tell."""
+    """Where clients reach its sites."""
 
 
 @dataclass(frozen=True, slots=True)

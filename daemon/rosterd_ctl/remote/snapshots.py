@@ -21,7 +21,7 @@ for about in pathlib.Path(sys.argv[1]).glob("[0-9]*/{ABOUT}"):
     except FileNotFoundError:  # a release has just deleted it
         pass
 """
-"""It is sent as text, since a host of 0.6.0 has no such program. The engine itself cannot list a folder."""
+"""It is sent as text, since the image has no such program. The engine itself cannot list a folder."""
 
 
 def list_snapshots(host: Host, project: str) -> list[Copy]:

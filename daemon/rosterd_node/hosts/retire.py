@@ -9,7 +9,7 @@ from rosterd_node.hosts import agent_client, config
 from rosterd_node.shared import advice
 
 EXIT_FAILED = 2
-"""`rosterctl` takes 1 for an older image, which lacks this module."""
+"""`rosterctl` 0.12.0 takes 1 for an image that lacks this module."""
 
 
 def main() -> int:

@@ -7,7 +7,7 @@ The client keeps each site's `state`, so it can repeat its last report on a new 
 only on a message, so a silent client loses its lock.
 
 Names of classes and fields are the format. A new field needs a default, and older readers skip it. Any other change
-needs a new version. A balancer exits with `UNKNOWN_VERSION` if it does not speak the one that is asked for.
+needs a new version. A balancer exits with code 2 if it does not speak the one that is asked for.
 """
 
 from __future__ import annotations
@@ -21,8 +21,6 @@ from types import UnionType
 from typing import Any, Final, cast, get_args, get_origin, get_type_hints
 
 VERSION: Final = 1
-UNKNOWN_VERSION: Final = 2
-"""The exit code for wrong usage, which 0.5.0 has for the option itself."""
 
 ID_LENGTH: Final = 12
 WAIT_S: Final = 60.0
@@ -64,7 +62,7 @@ class Request:
     is_in_place: bool = False
     """The site keeps its containers, and is judged while the client replaces workers that it uses.
 
-    Give `only_recovers` too, and no containers in the first report. A balancer before 0.7.0 then does nothing.
+    Give `only_recovers` too, and no containers in the first report.
     """
 
 
@@ -185,10 +183,10 @@ class Answer:
     commands: tuple[Command, ...] = ()
     exit_code: int | None = None
     aftermath: Aftermath = Aftermath()
-    may_probe: bool | None = None
-    """The containers that are starting pass the balancers' health checks. None from a balancer before 0.7.0."""
+    may_probe: bool = False
+    """The containers that are starting pass the balancers' health checks."""
     is_in_place: bool = False
-    """The balancer has understood that field of the request."""
+    """Only rosterctl 0.12.0 reads this, and would not have the deploy judged without it."""
 
 
 Message = Report | Renew | Cancel | Progress | Answer

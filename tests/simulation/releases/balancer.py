@@ -70,12 +70,12 @@ class _Driver:
 
 
 class Balancer:
-    """`drained` has the containers that a person has drained. One that `is_older` knows no deploy in place."""
+    """`drained` has the containers that a person has drained."""
 
     def __init__(self, machine, machines):
         self._machine, self._machines, self._scheduler = machine, machines, machine.scheduler
         self._watches, self._retired, self._numbers = {}, set(), count()
-        self.drained, self.is_older = set(), False
+        self.drained = set()
 
     def serving(self, site):
         """Return the members that get the requests of `project/service`."""
@@ -211,8 +211,7 @@ class Balancer:
             return state_in(message.state)
         if isinstance(message, Report):
             number = str(next(self._numbers))
-            request = replace(message.request, is_in_place=False) if self.is_older else message.request
-            return first_state(request, OF_PROJECT, number, number, self._scheduler.now)
+            return first_state(message.request, OF_PROJECT, number, number, self._scheduler.now)
         return None
 
     def _take(self, message, driver, pipe):

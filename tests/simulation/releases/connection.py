@@ -8,7 +8,7 @@ from functools import partial
 
 from docker.errors import APIError
 
-from rosterd_ctl.checks.on_hosts import RETENTION_IN_IMAGE
+from rosterd import __version__
 from rosterd_ctl.commands.down.sites import CLAIMS
 from rosterd_ctl.remote.engine import Engine
 from rosterd_ctl.remote.hosts import AGENT
@@ -33,11 +33,9 @@ class Machine:
         self.name, self.scheduler, self.docker = name, scheduler, Docker(name, root, scheduler)
         self.is_reachable, self.outages, self.system = True, 0, Process()
         self.retired, self.balancer, self._wardens = set(), None, {}
-        self.programs = {}
+        self.programs, self.version = {}, __version__
         self.docker.build(REGISTRAR, "rosterd")
         self.docker.start(self.docker.add(AGENT, REGISTRAR, policy="always").id)
-        self.docker.path_of(RETENTION_IN_IMAGE).parent.mkdir(parents=True)
-        self.docker.path_of(RETENTION_IN_IMAGE).touch()
 
     def cut_off(self):
         """Its containers go on."""

@@ -344,4 +344,5 @@ class World:
             raise Refused(f"Docker does not respond at {machine.name}")
         engine = FakeEngine(Link(machine, on_call), self.environ | {HOST_VARIABLE: machine.name})
         settings = "/etc/rosterd" if machine.balancer else ""
-        return Host(machine.name, engine, machine.name, f"192.0.2.{machine.name[-1]}", settings, REGISTRAR)
+        address = f"192.0.2.{machine.name[-1]}"
+        return Host(machine.name, engine, machine.name, address, settings, REGISTRAR, version=machine.version)

@@ -235,7 +235,7 @@ def test_printed_line_answers_for_good_and_keeps_the_earlier_entries(world, comm
 
 
 def test_key_takes_the_questions_about_how_a_service_is():
-    words = ["shared-data", "sqlite-wal", "unchecked-files", "old-snapshot", "shared-route", "misplaced-key"]
+    words = ["shared-data", "sqlite-wal", "unchecked-files", "shared-route", "misplaced-key"]
     require_valid_keys({"web": words})
     consent = Consent(Command.DEPLOY, in_file={"web": words})
     assert all(consent.is_meant(Finding(BY_ID[word], "web", "")) for word in words)

@@ -5,6 +5,7 @@ from contextlib import closing
 import pytest
 
 from rosterd_ctl.state.history import Outcome
+from rosterd_node.lock import protocol
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.sequences import violation
 from tests.simulation.releases.world import ANONYMOUS_VOLUME, FOLDER, NAMED_VOLUME, UPLOADS, Accident, World, site
@@ -288,3 +289,24 @@ def test_a_failed_release_ends_with_what_runs_and_its_own_cause(world, flaw, cau
     assert command.last_line == "release 2 of shop is undone"
     assert "web and worker run release 1" in ending(command).now
     assert cause in ending(command).why
+
+
+@pytest.mark.parametrize("command", [World.deploy, World.roll_back, World.restart, World.down])
+def test_a_host_before_the_last_release_is_refused_until_it_is_upgraded(world, command):
+    world.build()
+    ends(world.deploy(), 0)
+    world.build()
+    world.web2.version = "0.11.0"
+    history = world.history()
+    ends(command(world), 2, "web2 is older than 0.12.0", "`rosterctl setup`")
+    assert (world.history(), world.served()) == (history, {"app2"})
+    world.web2.version = "0.12.0"
+    ends(command(world), 0)
+
+
+@pytest.mark.parametrize("version", ["dev", "0-prod"])
+def test_a_host_without_a_version_in_its_label_is_judged_by_its_lock(world, monkeypatch, version):
+    world.web1.version = world.web2.version = version
+    ends(world.restart(), 0)
+    monkeypatch.setattr(protocol, "VERSION", 1)
+    ends(world.restart(), 2, "is older than 0.12.0", "`rosterctl setup`")

@@ -8,7 +8,6 @@ from functools import partial
 
 import pytest
 
-from rosterd_ctl.checks.on_hosts import RETENTION_IN_IMAGE
 from rosterd_ctl.commands import needs, restore_snapshot, snapshots
 from rosterd_ctl.remote.running import ONE_OFF, lock_name, project_folder
 from rosterd_ctl.state.drift import drift
@@ -306,15 +305,3 @@ def test_a_rollback_that_fails_elsewhere_advises_no_restore(world):
     world.web1.docker.broken.add("worker")
     failed = world.roll_back()
     assert (failed.exit_code, "--no-start" in failed.output) == (1, False), failed.output
-
-
-def test_a_host_that_keeps_only_the_newest_is_asked_about_after_failures(upgraded):
-    def mentions():
-        lines = upgraded.roll_back().output.splitlines()
-        return [(line.partition(":")[0], line.split()[7]) for line in lines if "deletes snapshot" in line]
-
-    upgraded.web1.docker.path_of(RETENTION_IN_IMAGE).unlink()
-    break_first_version(upgraded)
-    assert mentions() == []
-    assert mentions() == [("attention", "1,")]
-    assert mentions() == [("attention", "1,"), ("attention", "2,")]

@@ -145,13 +145,6 @@ def test_a_run_that_ends_early_leaves_the_old_app_and_no_lock(world, accident, m
     assert JUDGING in ends(world, world.deploy(), "done", "front1", "app2", "app2")
 
 
-def test_an_older_balancer_gives_a_warning(world):
-    world.balancer.is_older = True
-    world.build()
-    output = ends(world, world.deploy(), "done", "front1", "app2", "app2")
-    assert "front: warning: not judged, since the balancer on web1 is older" in output
-
-
 def service(name, image="", kind=Kind.WORKER, mounts=(), ports=(), **definition):
     return Service(name, definition, Image(name, image or name, ports), mounts, kind=kind)
 

@@ -44,7 +44,7 @@ def test_request_has_its_released_form(request_, message):
 @pytest.mark.parametrize(
     ("line", "response"),
     [
-        ("this guard keeps a ledger", protocol.Greeting(1)),
+        ("this guard keeps a ledger", None),
         ('{"version": 7, "later": 1}', protocol.Greeting(7)),
         ("ok", protocol.Done()),
         (json.dumps({"error": "", "copies": [COPY | {"later": 1}]}), protocol.SnapshotResult("", [Copy(**COPY)])),
@@ -54,7 +54,7 @@ def test_request_has_its_released_form(request_, message):
         ("", None),
     ],
 )
-def test_response_of_any_release_is_understood(line, response):
+def test_response_of_this_release_and_its_neighbours_is_understood(line, response):
     assert protocol.decode_response(f"{line}\n".encode()) == response
 
 
@@ -62,7 +62,7 @@ def test_warden_greets_as_released_and_ignores_a_line_that_was_cut(tmp_path):
     output = io.StringIO()
     lines = [b'{"history": "whole", "later": 1}\n', b'{"history": "cut"}']
     warden.keep_watch(None, tmp_path, tmp_path / "swaps.json", lines, output)
-    sentence, version, *responses = output.getvalue().splitlines()
-    assert (sentence, json.loads(version)) == ("this guard keeps a ledger", {"version": protocol.VERSION})
+    version, *responses = output.getvalue().splitlines()
+    assert json.loads(version) == {"version": protocol.VERSION}
     assert responses == ["ok", "ok"]
     assert (tmp_path / protocol.HISTORY).read_text() == "whole"

@@ -56,7 +56,7 @@ def _ask_verdict(balancer: Host, arguments: Sequence[str]) -> subprocess.Complet
     done = calls.captured(balancer, ["status", *others, "--unhealthy", "--json"])
     if check := verdict.check_in_json(done.stdout):
         return subprocess.CompletedProcess(done.args, *check, done.stderr)
-    # A balancer before 0.8.0 only prints its verdict, and so does one whose daemon does not respond.
+    # A balancer whose daemon does not respond has no JSON.
     done = calls.captured(balancer, ["status", *arguments])
     done.stdout = verdict.text_of_check(done.stdout, done.returncode)
     return done
