@@ -648,20 +648,6 @@ async def test_health_is_kept_over_a_reload_in_two_steps(proxy: Proxy) -> None:
         assert ill.requests == 0
 
 
-async def test_template_with_a_state_file_of_its_own_keeps_it(proxy: Proxy, tmp_path: Path) -> None:
-    """The template's author decides which state HAProxy reads, so the daemon writes none."""
-    node = Node()
-    async with serving(node):
-        own = tmp_path / "own-state"
-        own.write_text("1\n")
-        proxy.extend(**{"global": f"server-state-file {own}"})
-        await proxy.start(node.line(1))
-        proxy.file.server_state.unlink()
-        assert (await proxy.reload(node.line(1))).kept_down == 0
-        assert not proxy.file.server_state.exists()
-        assert proxy.text().count("server-state-file") == 1
-
-
 async def test_reload_succeeds_if_the_state_file_cannot_be_written(proxy: Proxy) -> None:
     """The loss is logged, and HAProxy checks its servers as after any start."""
     node = Node()

@@ -1,36 +1,123 @@
-"""What tools have set on HAProxy's socket, over rosterd's reloads of an operator's own file."""
+"""What tools and clients have left in HAProxy, over rosterd's reloads of an operator's own file."""
+
+import os
+import signal
+from contextlib import ExitStack
 
 import pytest
 
-from testbed.balancer import Balancer
-
-HEAD = """\
-defaults
-    mode http
-    timeout connect 5s
-    timeout client 30s
-    timeout server 30s
-    option idle-close-on-response
-frontend www
-    bind {{ proxy.http_bind }}
-    default_backend nodes
-backend nodes
-{% for server in services["nodes"].servers %}
-    {{ server.line }} check
-{% endfor %}
-"""
+from rosterd.model import AdminState
+from testbed.web_server import WebServer
+from tests.support.adopted import LOOP, Adopted
 
 
 @pytest.fixture
-def balancer(tmp_path):
-    with Balancer(tmp_path, {"services": [{"name": "nodes"}]}) as made:
-        yield made
+def servers():
+    with ExitStack() as stack:
+        started = [WebServer.start() for _ in range(3)]
+        for server in started:
+            stack.callback(server.kill)
+        yield started
 
 
-def test_reload_from_files_always_reloads(balancer):
-    balancer.edit_template(HEAD)
-    balancer.start()
-    worker = balancer.running().pid
-    assert balancer.daemon.command("reload", "--from-files", "--if-changed").returncode == 2
-    assert balancer.daemon.command("reload", "--from-files").stdout == "HAProxy was reloaded\n"
-    assert balancer.known_worker != worker
+def at(server):
+    return f"{server.address}:{server.port}"
+
+
+def move(balancer, label, server):
+    balancer.haproxy.ask(f"set server {label} addr {server.address} port {server.port}")
+
+
+def endpoint(balancer, label):
+    backend, _, name = label.partition("/")
+    return at(balancer.running_server(name, backend))
+
+
+def weights(balancer):
+    return {each.name: each.weight for each in balancer.running_servers("weighed")}
+
+
+def test_static_servers_keep_weight_and_address_until_that_is_edited(tmp_path, servers):
+    former, leader, standby = servers
+    backends = f"""{LOOP}\
+backend weighed
+    server raised {at(leader)} weight 10 check
+    server zero {at(former)} check
+    server unchecked {at(former)}
+    server disabled {at(former)} disabled
+backend leader
+    server leader {at(former)} check inter 200ms
+    server standby {at(standby)} check backup
+backend slots
+    server-template slot 3 0.0.0.0:1 check inter 200ms rise 1 disabled
+"""
+    with Adopted(tmp_path, backends) as site:
+        balancer, ask = site.balancer, site.balancer.haproxy.ask
+        site.start()
+        balancer.wait_converged()
+        file = balancer.haproxy.config.read_text()
+        ask("set weight weighed/raised 20; set weight weighed/zero 0; set weight weighed/unchecked 0")
+        ask("set weight weighed/disabled 5; set server slots/slot3 addr 127.0.0.1")
+        move(balancer, "leader/leader", leader)
+        move(balancer, "slots/slot2", leader)
+        ask("enable server slots/slot2; enable server slots/slot3")
+        balancer.until(lambda: balancer.running_server("slot2", "slots").up, "the slot's check")
+        balancer.until(lambda: not balancer.running_server("slot3", "slots").up, "the dead slot's check")
+
+        with site.flowing("weighed", "leader", "slots") as requests:
+            site.reload()
+            assert balancer.haproxy.config.read_text() == file
+            site.edit("check inter 200ms\n    server standby", "check inter 300ms\n    server standby")
+            balancer.restart_daemon()
+            balancer.wait_ready()
+            assert site.run("reload").returncode == 0
+        assert requests.turns == [leader.address]
+        assert weights(balancer) == {"raised": 20, "zero": 0, "unchecked": 0, "disabled": 5}
+        assert site.state("disabled", "weighed") is site.state("slot1", "slots") is AdminState.MAINT
+        assert balancer.daemon.events("config_file.edit_overwritten") == []
+
+        site.edit("weight 10 check", "weight 10 check maxconn 99")
+        assert weights(balancer) == {"raised": 10, "zero": 0, "unchecked": 0, "disabled": 5}
+        site.edit(f"server leader {at(former)}", f"server leader {former.address}:2")
+        assert endpoint(balancer, "leader/leader") == f"{former.address}:2"
+        assert endpoint(balancer, "slots/slot2") == at(leader)
+
+        assert site.run("reload", "--from-files", "--if-changed").returncode == 2
+        assert site.run("reload", "--from-files").returncode == 0
+        assert weights(balancer) == {"raised": 10, "zero": 1, "unchecked": 1, "disabled": 1}
+        assert endpoint(balancer, "slots/slot2") == "0.0.0.0:1"
+
+
+def test_address_of_a_hand_edit_is_not_kept(tmp_path, servers):
+    written, edited, _ = servers
+    with Adopted(tmp_path, f"{LOOP}backend leader\n    server leader {at(written)}\n") as site:
+        balancer, file = site.balancer, site.balancer.haproxy.config
+        site.start()
+        balancer.wait_converged()
+        before = balancer.running().pid
+        os.kill(balancer.daemon.pid, signal.SIGSTOP)  # or it might restore the file before the reload
+        try:
+            file.write_text(file.read_text().replace(at(written), at(edited)))
+            os.kill(balancer.haproxy.pid, signal.SIGUSR2)
+            balancer.until(lambda: balancer.haproxy.listening_workers() - {before}, "the new worker")
+        finally:
+            os.kill(balancer.daemon.pid, signal.SIGCONT)
+        balancer.wait_other_worker(before)
+        assert endpoint(balancer, "leader/leader") == at(edited)
+        assert site.run("reload").returncode == 0
+        assert endpoint(balancer, "leader/leader") == at(written)
+
+
+def test_manual_state_lasts_beside_the_operators_own_state_file(tmp_path, servers):
+    stays, out, _ = servers
+    own = tmp_path / "own-state"
+    own.write_text("1\n")
+    lines = f"    load-server-state-from-file global\n    server stays {at(stays)}\n    server out {at(out)}\n"
+    with Adopted(tmp_path, f"{LOOP}{lines}global\n    server-state-file {own}\n") as site:
+        site.start()
+        site.balancer.wait_converged()
+        site.balancer.haproxy.ask("disable server nodes/out")
+        with site.flowing("nodes") as requests:
+            site.reload()
+        assert (requests.turns, site.state("out")) == ([stays.address], AdminState.MAINT)
+        assert own.read_text() == "1\n"

@@ -45,7 +45,7 @@ from rosterd.model import (
 from rosterd.paths import override_files
 from rosterd.policy.candidates import ambiguous_ports
 from rosterd.proxy.config_text.proxies import proxies_in
-from rosterd.proxy.config_text.state_file import reads_server_state
+from rosterd.proxy.config_text.state_file import has_replaced_state_file
 from rosterd.serf.rpc import gossip_encryption
 from rosterd.settings import Settings, doubtful_values, ignored_variables
 from rosterd.settings.load import overridden
@@ -197,12 +197,12 @@ def _of_template(revision: ConfigRevision, text: str) -> Iterator[Finding]:
         yield from of_sentences(Kind.IGNORED_LINE, ignored_lines(template), usual_remedy="use one of these")
     outdated = outdated_lines(template, revision.without_servers.default_service)
     yield from of_sentences(Kind.OUTDATED_ROUTE_TEST, outdated)
-    if not reads_server_state(text, str(proxy.server_state_file)):
+    if has_replaced_state_file(text):
         yield Finding(
             Kind.OWN_STATE_FILE,
-            "has a server-state-file or load-server-state-from-file line of its own, so a reload forgets which "
-            "servers were down",
-            "remove the line, and rosterd adds what is needed",
+            "has a server-state-file of its own, which HAProxy never reads, even at a restart: rosterd puts its own "
+            "file in that place",
+            "remove the line, and any script that writes that file",
             place=str(proxy.template_file),
         )
 

@@ -1,32 +1,36 @@
-"""Carries the state of servers over a reload. `config_text/carried_state` decides what that is.
+"""Carries the state of servers over a reload. `config_text/carried_state` and `moved_servers` decide what that is.
 
-It goes through HAProxy's server state file, which is written just before the reload and emptied right after it, so
-that a later start of HAProxy reads nothing stale.
+It goes through HAProxy's server state file, and for a moved server through the configuration file. Both are written
+just before the reload and put back right after it, so that a later start of HAProxy reads nothing stale.
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Container, Mapping
-from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, replace
 from functools import partial
+from typing import NamedTuple
 
 import structlog
 
 from rosterd.errors import ConfigFileError, ProxyError
 from rosterd.model import RunningServer, ServerKey
+from rosterd.model.running import WAIT_SERVER
 from rosterd.proxy.config_file import ConfigFile
-from rosterd.proxy.config_text.carried_state import CarriedState
+from rosterd.proxy.config_text.carried_state import CarriedState, carried_state
 from rosterd.proxy.config_text.environment import after_reload
+from rosterd.proxy.config_text.moved_servers import Moves, moved_servers, with_moves
 from rosterd.proxy.config_text.server_definitions import Configuration
 from rosterd.proxy.config_text.state_file import NO_HEALTH, content_of, reads_server_state
 from rosterd.proxy.name_lookups import NameLookups
-from rosterd.proxy.old_process import read_carried_state, read_environment
+from rosterd.proxy.old_process import Ask, read_environment, read_old_process, resolve_names
 from rosterd.proxy.referenced_files.references import without_copies
 from rosterd.proxy.reload import Master
-from rosterd.proxy.runtime_api.master import Processes, Worker
+from rosterd.proxy.runtime_api.master import Processes
 from rosterd.proxy.runtime_api.servers_state import parse_servers_state
-from rosterd.system.event_loop import in_thread
+from rosterd.proxy.runtime_api.worker import MARK, SHOW_EXACT_INFO, parse_info, start_time, structure_of
+from rosterd.system.event_loop import in_thread, to_its_end
 
 log = structlog.get_logger(__name__)
 
@@ -58,45 +62,95 @@ class ReloadContext:
     from_files: bool
 
 
+class _Carried(NamedTuple):
+    """The rows for the state file, and the text to load, which has the `moves`."""
+
+    state: CarriedState
+    moves: Moves
+    text: str
+
+
 @asynccontextmanager
 async def kept_servers(
     master: Master, file: ConfigFile, processes: Processes, text: str, context: ReloadContext
 ) -> AsyncIterator[LastState]:
-    """Let a reload to `text` start with the running worker's health results; yields that worker's last state.
+    """Let a reload to `text` start with the state of the running worker's servers; yields that worker's last state.
 
-    `processes` are HAProxy's processes before the reload.
+    `processes` are HAProxy's processes before the reload. Raises `ConfigFileError` if a move cannot be kept.
     """
     is_read = reads_server_state(text, str(file.server_state))
-    content = NO_HEALTH
-    kept_down = 0
+    carried = None
     backends = None
     try:
         if processes.workers and is_read:
-            rows, kept_down, backends = await _carried_state(master, processes.workers[0], text, context)
-            content = content_of(rows.values())
+            carried = await _read_carried(partial(master.ask_worker, processes.workers[0]), file, text, context)
         elif processes.workers:
             servers_state = await master.servers_state(processes.workers[0])
             backends = await in_thread(servers_state.count("\n"), partial(parse_servers_state, servers_state))
     except ProxyError as error:
         _log_loss(error)
-    if not is_read:
+    if carried is None:
+        if is_read:
+            _write(file, NO_HEALTH)
         yield LastState(backends, 0)
         return
-    try:
-        yield LastState(backends, kept_down if _write(file, content) else 0)
-    finally:
-        _write(file, NO_HEALTH)
+    rows, kept_down, backends = carried.state
+    async with _moves_in_file(file, text, carried):
+        try:
+            is_written = _write(file, content_of(rows.values()))
+            yield LastState(backends, kept_down if is_written else 0)
+        finally:
+            _write(file, NO_HEALTH)
 
 
-async def _carried_state(master: Master, worker: Worker, text: str, context: ReloadContext) -> CarriedState:
-    ask = partial(master.ask_worker, worker)
+async def _read_carried(ask: Ask, file: ConfigFile, text: str, context: ReloadContext) -> _Carried:
     running_text = without_copies(context.running_text)
     new_text = without_copies(text)
     old = Configuration(running_text, await read_environment(ask, running_text, new_text))
     new = Configuration(new_text, after_reload(running_text, old.environment, new_text))
-    return await read_carried_state(
-        ask, old, new, context.members, lookups=context.lookups, warm=context.warm, polled=context.polled
-    )
+    resolved = await resolve_names(new, context.lookups, is_follow_up=context.warm is not None)
+    process = await read_old_process(ask, old, context.polled)
+    work = max(new_text.count("\n"), process.servers_state.count("\n"))
+
+    static = frozenset() if context.from_files else await in_thread(work, partial(_static, new, context.members))
+    moves = await in_thread(work, partial(moved_servers, process.servers_state, old, new, static)) if static else {}
+    if moves and not await _has_loaded(ask, file, running_text):
+        moves = {}
+    if moves:  # to the rules for health and manual states, these servers then stay where their lines put them
+        text = await in_thread(work, partial(with_moves, text, new.environment, moves))
+        moved_old = await in_thread(work, partial(with_moves, running_text, old.environment, moves))
+        new = Configuration(without_copies(text), new.environment)
+        process = replace(process, config=Configuration(moved_old, old.environment))
+
+    decide = partial(carried_state, process, new, context.members, resolved, context.warm, keeping_weight=static)
+    return _Carried(await in_thread(work, decide), moves, text)
+
+
+def _static(config: Configuration, members: Container[ServerKey]) -> frozenset[ServerKey]:
+    return frozenset(key for key in config.servers if key not in members and key[1] != WAIT_SERVER)
+
+
+async def _has_loaded(ask: Ask, file: ConfigFile, text: str) -> bool:
+    """Return whether the worker has started from `text`. Otherwise its addresses may be those of another file."""
+    info = await ask(SHOW_EXACT_INFO)
+    structure = structure_of(parse_info(info))
+    started_at = start_time(info)
+    edit = file.kept_edit
+    is_hand_edit = edit is not None and started_at is not None and edit.since <= started_at <= edit.until
+    return bool(structure) and f"{MARK}{structure}" in text and not is_hand_edit
+
+
+@asynccontextmanager
+async def _moves_in_file(file: ConfigFile, text: str, carried: _Carried) -> AsyncIterator[None]:
+    if not carried.moves:
+        yield
+        return
+    try:
+        await to_its_end(partial(file.write, carried.text))
+        yield
+    finally:
+        with suppress(ConfigFileError):  # a later pass finds the difference, and writes the file
+            await to_its_end(partial(file.write, text))
 
 
 def _write(file: ConfigFile, content: str) -> bool:
@@ -113,5 +167,5 @@ def _log_loss(error: ProxyError) -> None:
         "reload.health_lost",
         error=str(error),
         effect="servers that are down may get requests until their first check after the reload has failed, "
-        "and static servers lose their manual states",
+        "and static servers lose their manual states, and what else was set on the socket",
     )

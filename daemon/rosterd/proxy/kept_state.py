@@ -4,12 +4,15 @@
 |---|---|---|---|
 | health, and the last addresses of host names | the server state file | keeps it | `kept_servers` |
 | manual states of static servers | the server state file | keeps them | `kept_servers` |
+| a static server's weight | the server state file | drops it | `kept_servers` |
+| a static server's address and port | the configuration file, for this reload alone | drops them | `kept_servers` |
+| the tables of `stick` rules | HAProxy's `peers`, in neither step | keeps them | `config_text/kept_tables` |
 | counters | `stats-file` | keeps them | `kept_counters` |
 
 A member's state is in its line: see `reconcile/manual`. The replacement of a container has `takeover` instead.
 
-Neither step raises. What cannot be kept is logged, and the reload goes ahead: a configuration that never takes effect
-is worse than a server that has to fail its check again.
+What cannot be kept is logged, and the reload goes ahead: a configuration that never takes effect is worse than a server
+that has to fail its check again. Only an address that cannot be written fails the reload, as any text would.
 """
 
 from __future__ import annotations

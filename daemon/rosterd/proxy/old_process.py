@@ -11,10 +11,8 @@ from rosterd.model import RunningServer, ServerKey
 from rosterd.proxy.config_text.carried_state import (
     AddressChange,
     Answer,
-    CarriedState,
     OldProcess,
     address_changes,
-    carried_state,
     names_to_resolve,
 )
 from rosterd.proxy.config_text.environment import SHOW_ENV, Environment, depends_on_environment, parse_environment
@@ -35,30 +33,21 @@ async def read_environment(ask: Ask, *texts: str) -> Environment:
     return parse_environment(await ask(SHOW_ENV)) if any(map(depends_on_environment, texts)) else {}
 
 
-async def read_carried_state(  # noqa: PLR0913  the facts that neither process tells
-    ask: Ask,
-    old: Configuration,
-    new: Configuration,
-    members: Container[ServerKey],
-    *,
-    lookups: NameLookups,
-    warm: Container[ServerKey] | None = None,
-    polled: Mapping[str, Mapping[str, RunningServer]] = MappingProxyType({}),
-) -> CarriedState:
-    """Return what a process that starts from `new` gets from the worker, which runs `old`.
+async def resolve_names(
+    new: Configuration, lookups: NameLookups, *, is_follow_up: bool = False
+) -> Mapping[str, Answer]:
+    """Return the addresses of the names in `new`. A follow-up reload takes the answers to the last reload's lookups."""
+    if is_follow_up:
+        return lookups.take_answers()
+    return await lookups.resolve(await in_thread(new.text.count("\n"), partial(names_to_resolve, new)))
 
-    Only a follow-up reload has `warm`, as in `carried_state`. It takes the answers to the last reload's lookups.
-    """
-    lines = new.text.count("\n")
-    if warm is None:
-        names = await in_thread(lines, partial(names_to_resolve, new))
-        resolved = await lookups.resolve(names)  # first, so that the health is fresh
-    else:
-        resolved = lookups.take_answers()
+
+async def read_old_process(
+    ask: Ask, config: Configuration, polled: Mapping[str, Mapping[str, RunningServer]] = MappingProxyType({})
+) -> OldProcess:
+    """Return the state of the worker, which runs `config`. Call this after `resolve_names`, so that it is fresh."""
     backend_names = (await ask(SHOW_BACKENDS)).splitlines()[1:]
-    process = OldProcess(old, await ask(SHOW_SERVERS), backend_names, polled)
-    work = max(lines, process.servers_state.count("\n"))
-    return await in_thread(work, partial(carried_state, process, new, members, resolved, warm))
+    return OldProcess(config, await ask(SHOW_SERVERS), backend_names, polled)
 
 
 async def read_address_changes(

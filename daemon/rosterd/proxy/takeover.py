@@ -17,11 +17,12 @@ from pathlib import Path
 
 from rosterd.errors import ProxyError
 from rosterd.proxy.config_file import ConfigFile
+from rosterd.proxy.config_text.carried_state import carried_state
 from rosterd.proxy.config_text.environment import at_start
 from rosterd.proxy.config_text.server_definitions import Configuration
 from rosterd.proxy.config_text.state_file import content_of, reads_server_state, with_zero_warning_in_checks
 from rosterd.proxy.name_lookups import NameLookups
-from rosterd.proxy.old_process import read_carried_state, read_environment
+from rosterd.proxy.old_process import read_environment, read_old_process, resolve_names
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.system.event_loop import EventLoop
 
@@ -37,8 +38,9 @@ async def prepare(file: ConfigFile, offer: HAProxySocket) -> None:
     lookups = NameLookups()
     old = Configuration(text, await read_environment(ask, text))
     new = Configuration(text, at_start(text, os.environ))
+    resolved = await resolve_names(new, lookups)
     # The next daemon learns the members' manual states from HAProxy, so they are carried like all others.
-    carried = await read_carried_state(ask, old, new, members=(), lookups=lookups)
+    carried = carried_state(await read_old_process(ask, old), new, (), resolved)
     late_names = {*lookups.unanswered, *lookups.unused}
     file.write_server_state(content_of(carried.rows.values(), late_names))
     file.write(with_zero_warning_in_checks(text))  # for a file of 0.9.0 or earlier

@@ -88,6 +88,18 @@ async def in_thread(number: int, function: Callable[[], T]) -> T:
     return function() if number <= MAX_AT_ONCE else await asyncio.to_thread(function)
 
 
+async def to_its_end(work: Callable[[], T]) -> T:
+    """Do the work in a thread, and return its result.
+
+    A cancelled caller waits for its end, since a thread cannot be cancelled.
+    """
+    working = asyncio.ensure_future(asyncio.to_thread(work))
+    try:
+        return await asyncio.shield(working)
+    finally:
+        await asyncio.wait({working})
+
+
 SLICE_S = 0.005
 """Shorter slices would not speed up the control loop, and would delay the response."""
 

@@ -7,6 +7,7 @@ The new process is as after a fresh start from its file, with these exceptions:
   So does a server that is down, after an edit of its check: see `edited_checks`.
 - A manual state lasts while the server's own line is unchanged. A member's is in its line, except for a maintenance
   that is newer than the daemon's last poll.
+- In a reload, a static server keeps a weight that was set on the socket, while its own line is unchanged.
 - A server with an unchanged host name keeps its last address if the name does not resolve, or if the name still lists
   it and the server is up or has a manual state. Otherwise it gets the first address. If it was down, it then waits for
   its checks, unless requests would fail meanwhile.
@@ -103,6 +104,8 @@ def carried_state(
     members: Container[ServerKey],
     resolved: Mapping[str, Answer],
     warm: Container[ServerKey] | None = None,
+    *,
+    keeping_weight: Container[ServerKey] = (),
 ) -> CarriedState:
     """Return what a process that starts from `new` gets. Raises `ProxyGarbled`.
 
@@ -113,7 +116,7 @@ def carried_state(
     with_empty = {name: backends.get(name, {}) for name in (*backends, *old.backend_names)}
     rows = {row.key: row for row in untried_rows(with_empty, new)}
     serving = {name for name, shown in backends.items() if any(each.serves for each in shown.values())}
-    servers = list(_staying_servers(old, new, serving))
+    servers = list(_staying_servers(old, new, serving, keeping_weight))
     changes = {each.key: each.address for each in _address_changes(servers, members, resolved)}
     kept_down = 0
     for server in servers:
@@ -125,6 +128,8 @@ def carried_state(
         row = _with_manual_state(row or _ramp_row(server, warm) or rows.get(server.key), server, members)
         if server.key in members and _has_late_maintenance(server, old):
             row = _late_maintenance_row(row or server.plain_row, server)
+        if server.key in keeping_weight:
+            row = _with_weight(row, server)
         row = _with_address(row, server, _answer_for(server, resolved), changes.get(server.key))
         if row:
             rows[server.key] = row
@@ -190,9 +195,11 @@ class _Server:
         return StateRow(*self.key, self.endpoint.port, OpState.RUNNING, HEALTHY)
 
 
-def _staying_servers(old: OldProcess, new: Configuration, serving: Container[str] = ()) -> Iterator[_Server]:
+def _staying_servers(
+    old: OldProcess, new: Configuration, serving: Container[str] = (), also: Container[ServerKey] = ()
+) -> Iterator[_Server]:
     """Yield the servers that may have something to carry, and whose new line is certain."""
-    for shown in health_rows(old.servers_state):
+    for shown in health_rows(old.servers_state, also):
         lines = new.servers.get(shown.key, ())
         if len(lines) > 1 and _is_unedited(shown.key, old.config, new) and old.config.conditions <= new.conditions:
             lines = [each for each in lines if _may_have_made(each, shown)]  # `.if` chooses as before
@@ -330,6 +337,16 @@ def _with_manual_state(row: StateRow | None, server: _Server, members: Container
     check = row.check._replace(agent_state=CONFIGURED if shown.is_agent_off else 0)
     # HAProxy drops the drain of a row whose initial weight is 0. Equal weights leave the server that of its line.
     return row._replace(admin_bits=admin_bits, check=check, weight=1, initial_weight=1)
+
+
+def _with_weight(row: StateRow | None, server: _Server) -> StateRow | None:
+    """Add a weight that was set on the socket. HAProxy drops it if `default-server` now gives another one."""
+    shown = server.shown
+    is_set = shown.weight != shown.initial_weight and not shown.has_agent
+    would_lose_drain = shown.initial_weight == 0 and shown.admin_bits & FORCED_DRAIN
+    if not is_set or would_lose_drain or not _is_unedited(server.key, server.old, server.new):
+        return row
+    return (row or server.plain_row)._replace(weight=shown.weight, initial_weight=shown.initial_weight)
 
 
 def _has_late_maintenance(server: _Server, old: OldProcess) -> bool:

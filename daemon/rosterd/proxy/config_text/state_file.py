@@ -23,6 +23,7 @@ NO_HEALTH = "1\n"
 _LATE_NAME = "# no answer in time for "
 _FILE = "server-state-file"
 _LOAD = "load-server-state-from-file"
+_REPLACED = "# replaced by rosterd: "
 _ZERO_WARNING = "zero-warning"
 _IF_CHECKING = f".if defined({INIT_ADDR})  # by rosterd: only in its `haproxy -c`, since carried health causes warnings"
 
@@ -40,10 +41,12 @@ def late_names_in(content: str) -> list[str]:
 def with_server_state(text: str, path: str) -> str:
     """Return the configuration with the lines that make HAProxy read the state file at `path`.
 
-    A text with a state file directive of its own is returned unchanged.
+    They replace the text's own: nobody writes that file for rosterd's reloads, so HAProxy would read a stale one.
+    A text that names `path` itself is returned unchanged.
     """
-    if any(line.words[0] == keyword for keyword in (_FILE, _LOAD) for line in lines_with(text, keyword)):
+    if reads_server_state(text, path):
         return text
+    text = _without_own_lines(text)
     for_global = (
         "    # By rosterd: what was down before a reload stays down until its checks pass.\n"
         f"    {_FILE} {_quoted(path)}\n"
@@ -59,6 +62,21 @@ def with_server_state(text: str, path: str) -> str:
             added = f"    {_LOAD} global\n"
         parts += heading, newline, added, rest
     return with_zero_warning_in_checks("".join(parts))
+
+
+def _without_own_lines(text: str) -> str:
+    own = [line for keyword in (_FILE, _LOAD) for line in lines_with(text, keyword) if line.words[0] == keyword]
+    if not own:
+        return text
+    lines = text.split("\n")
+    for line in own:
+        lines[line.number - 1] = f"    {_REPLACED}{line.text.strip()}"
+    return "\n".join(lines)
+
+
+def has_replaced_state_file(text: str) -> bool:
+    """True if `with_server_state` has replaced the name of the operator's own file."""
+    return f"{_REPLACED}{_FILE}" in text
 
 
 def with_zero_warning_in_checks(text: str) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache, partial
 from operator import itemgetter
@@ -195,6 +195,10 @@ class HealthRow:
     def key(self) -> ServerKey:
         return self.backend, self.server
 
+    @property
+    def has_host_name(self) -> bool:
+        return self.host_name != "-"
+
 
 def parse_state(text: str) -> ServersState:
     header, body = _state_table(text, _STATE_COLUMNS)
@@ -214,19 +218,24 @@ def _known_rows(header: Sequence[str]) -> _StateRows:
     return _StateRows(header)
 
 
-def health_rows(text: str) -> Iterator[HealthRow]:
+def health_rows(text: str, also: Container[ServerKey] = ()) -> Iterator[HealthRow]:
     """Yield the servers that get no traffic, ramp up, or have any admin state, a check that is off, or a host name.
 
-    The other rows, possibly thousands, are skipped after reading five columns.
+    Those in `also` are yielded in any state. The other rows, possibly thousands, are skipped after a few columns.
     """
     header, body = _state_table(text, _HEALTH_COLUMNS)
-    columns = ("srv_op_state", "srv_admin_state", "srv_uweight", CHECK, "srv_fqdn")
-    state, admin, weight, check, name = map(header.index, columns)
-    last = max(state, admin, weight, check, name)
+    columns = ("srv_op_state", "srv_admin_state", "srv_uweight", CHECK, "srv_fqdn", "be_name", "srv_name")
+    state, admin, weight, check, name, backend, server = places = tuple(map(header.index, columns))
+    last = max(places)
     for line in filter(None, body.split("\n")):
         words = line.split(" ", last + 1)
         is_in = words[last:] and words[state] == _RUNNING_TEXT and words[admin] == "0" != words[weight]
-        if not is_in or words[check] == _CHECK_OFF_TEXT or words[name] != "-":
+        if (
+            not is_in
+            or words[check] == _CHECK_OFF_TEXT
+            or words[name] != "-"
+            or (words[backend], words[server]) in also
+        ):
             yield _health(_state_row(header, line))
 
 

@@ -4,6 +4,7 @@ import pytest
 
 from rosterd.errors import ProxyGarbled
 from rosterd.proxy.config_text.carried_state import OldProcess, carried_state
+from rosterd.proxy.config_text.lines import config_lines
 from rosterd.proxy.config_text.server_definitions import Configuration
 from rosterd.proxy.config_text.state_file import (
     NO_HEALTH,
@@ -242,10 +243,15 @@ def test_configuration_reads_the_state_file() -> None:
 
 
 @pytest.mark.parametrize("line", ["server-state-file /x", "  load-server-state-from-file none", "server-state-file"])
-def test_text_with_state_file_lines_is_unchanged(line: str) -> None:
-    """The author of the template has made the choice."""
-    text_with_line = f"global\n{line}\nbackend a\n"
-    assert with_server_state(text_with_line, "/y") == text_with_line
+def test_state_file_lines_of_the_template_are_replaced(line: str) -> None:
+    made = with_server_state(f"global\n{line}\nbackend a\n", "/y")
+    assert [" ".join(each.words) for each in config_lines(made)] == [
+        "global",
+        "server-state-file /y",
+        "backend a",
+        "load-server-state-from-file global",
+    ]
+    assert with_server_state(made, "/y") == made
 
 
 def test_state_file_named_by_the_template_is_recognised() -> None:
@@ -261,8 +267,8 @@ def test_path_of_the_state_file_is_quoted_as_one_word() -> None:
     assert reads_server_state(made, '/a b/$HOME"\\é')
 
 
-def test_zero_warning_gets_its_condition_once_and_only_with_our_state_file():
+def test_zero_warning_gets_its_condition_once():
     made = with_server_state("global\n    zero-warning\n    description zero-warning\n", "/x")
     assert made.count(".if ") == 1
     assert with_zero_warning_in_checks(made) == made
-    assert ".if " not in with_server_state("global\n    zero-warning\n    server-state-file /own\n", "/x")
+    assert with_server_state("global\n    zero-warning\n    server-state-file /own\n", "/x").count(".if ") == 1
