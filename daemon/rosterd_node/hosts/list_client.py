@@ -1,25 +1,27 @@
 """Requests a host's list, for a balancer or another host.
 
-It speaks HTTP/1.0, whose response ends with the connection. An HTTP library would take memory on each host, and delay
-the start of each balancer.
+It speaks HTTP/1.0, whose response ends with the connection. `http.client` parses that, which costs a host 0.5 MiB.
 """
 
 from __future__ import annotations
 
 import asyncio
+import io
 import re
 from http import HTTPStatus
-from typing import TYPE_CHECKING, NamedTuple
+from http.client import HTTPException, HTTPResponse
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from rosterd_node.hosts import listing, tls
 
 if TYPE_CHECKING:
+    from socket import socket
     from ssl import SSLContext
 
 MAX_HEAD_BYTES = 8192
 
-_STATUS = re.compile(rb"HTTP/1\.[01] ([0-9]{3})\b")
-_ETAG = re.compile(rb"^etag: *([!-~]+) *\r?$", re.IGNORECASE | re.MULTILINE)
+_ETAG = re.compile(r'"[!#-~]*"')
+"""Any other is dropped, since the next request repeats it."""
 
 
 class Response(NamedTuple):
@@ -56,16 +58,26 @@ def parse_response(received: bytes, known_etag: str) -> Response:
     """Return the response to a request with this tag, or with none. Raises ListError if it has no list."""
     if not received:
         raise listing.ListError("the host has closed the connection without a response")
-    head, end_of_head, body = received.partition(b"\r\n\r\n")
-    status_line = _STATUS.match(head)
-    if not status_line or not end_of_head or len(head) + len(end_of_head) > MAX_HEAD_BYTES:
-        raise listing.ListError("the response is not HTTP")
-    status = int(status_line[1])
-    if status == HTTPStatus.NOT_MODIFIED and known_etag:
+    try:
+        response = HTTPResponse(cast("socket", _Received(received)))
+        response.begin()
+        body = response.read(listing.MAX_BYTES + 1)
+    except (HTTPException, ValueError):
+        raise listing.ListError("the response is not HTTP") from None
+    if response.status == HTTPStatus.NOT_MODIFIED and known_etag:
         return Response(b"", known_etag)
-    if status != HTTPStatus.OK:
-        raise listing.ListError(f"the response has the status {status}")
+    if response.status != HTTPStatus.OK:
+        raise listing.ListError(f"the response has the status {response.status}")
     if not body:
         raise listing.ListError("the response is empty")
-    etag = _ETAG.search(head)
-    return Response(body, etag[1].decode() if etag else "")
+    etag = response.getheader("ETag", "")
+    return Response(body, etag if _ETAG.fullmatch(etag) else "")
+
+
+class _Received(NamedTuple):
+    """Stands for the socket, since `HTTPResponse` would block on a real one."""
+
+    content: bytes
+
+    def makefile(self, _mode: str) -> io.BytesIO:
+        return io.BytesIO(self.content)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rosterd_node.hosts.list_client import MAX_HEAD_BYTES, parse_response
+from rosterd_node.hosts.list_client import parse_response
 from rosterd_node.hosts.listing import ListError
 
 
@@ -26,9 +26,10 @@ def test_response_has_the_list_and_a_tag_that_fits_into_a_request(received, expe
         b"{}",
         b"HTTP/1.1 200 OK\r\nETag",
         b"HTTP/1.1 200 OK\r\n\r\n",
+        b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nno size\r\n",
         b"HTTP/1.1 304 Not Modified\r\n\r\n",
         b"HTTP/1.1 503 Service Unavailable\r\n\r\n{}",
-        pytest.param(b"HTTP/1.1 200 " + b"x" * MAX_HEAD_BYTES + b"\r\n\r\n{}", id="long head"),
+        pytest.param(b"HTTP/1.1 200 " + b"x" * 70_000 + b"\r\n\r\n{}", id="long head"),
     ],
 )
 def test_first_response_without_a_list_is_an_error(received):
