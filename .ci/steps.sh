@@ -95,15 +95,6 @@ set_up() { # LEVEL...
     for level; do compose/setup "$level" || return; done
 }
 
-# As the plugin `docker compose`, for this run alone. It has to follow `compose/setup e2e`, which installs Debian's
-# Compose only where there is no other.
-install_newest_compose() {
-    micromamba create --yes --quiet --prefix "$DOCKER_CONFIG/conda" --channel conda-forge docker-compose &&
-        mkdir "$DOCKER_CONFIG/cli-plugins" &&
-        ln -s "$DOCKER_CONFIG/conda/bin/docker-compose" "$DOCKER_CONFIG/cli-plugins/" &&
-        docker compose version
-}
-
 # Sets up a clone of the last commit, with the newest Python that setup.cfg names, and compiles its unit tests.
 clone_for_newest_python() { # FOLDER
     local version

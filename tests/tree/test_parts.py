@@ -57,3 +57,18 @@ def test_failed_part_fails_the_run_and_stops_no_other(with_failing_faults):
 def test_unknown_part_is_refused_before_any_runs(with_failing_faults):
     done = run(ALL, "pairs", "misspelt", PATH=with_failing_faults)
     assert (done.returncode, done.stdout, "misspelt" in done.stderr) == (2, "", True)
+
+
+@pytest.mark.parametrize(("parts", "needs_it"), [("", True), ("faults e2e-data", True), ("faults pairs", False)])
+def test_only_parts_with_containers_need_the_plugin_of_compose(parts, needs_it):
+    assert ("with-compose" in run("make", "--dry-run", "test-all", f"PARTS={parts}").stdout) == needs_it
+
+
+@pytest.mark.parametrize(("fetch", "result"), [('mkdir -p "$5/bin"', (0, "began\n")), ("exit 1", (1, ""))])
+def test_missing_plugin_is_installed_or_stops_the_run_at_once(tmp_path, fetch, result):
+    for name, text in {"docker": 'test -L "$DOCKER_CONFIG/cli-plugins/docker-compose"', "micromamba": fetch}.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
+        (tmp_path / name).chmod(0o755)
+    command = "sh", "-c", "docker compose version && echo began"
+    done = run(TREE / ".ci" / "with-compose", *command, PATH=f"{tmp_path}:{os.environ['PATH']}")
+    assert (done.returncode, done.stdout) == result
