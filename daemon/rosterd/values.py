@@ -18,6 +18,7 @@ from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Fie
 from rosterd.model import Endpoint
 from rosterd.model.seed import parse_seed
 from rosterd.paths import UNIX_PREFIX
+from rosterd_node.shared.endpoints import split_endpoint
 from rosterd_node.shared.route_syntax import WILDCARD, check_host_length, host_name
 from rosterd_node.shared.tags import plain_name
 
@@ -107,20 +108,21 @@ FewServices = BeforeValidator(_few_services)
 
 def split_host_port(text: str) -> tuple[str, int]:
     """Return host and port of `host:port` or `[v6]:port`; ValueError if the text is neither."""
-    host, colon, port = text.rpartition(":")
-    bare = host[1:-1] if host.startswith("[") and host.endswith("]") else host
-    if not colon or not _is_host(bare, in_brackets=bare != host) or not re.fullmatch(r"[0-9]{1,5}", port):
-        raise ValueError(f"'{text}' is not host:port: write both, without a scheme, as in 127.0.0.1:80 or [::1]:80")
-    if not 1 <= int(port) <= 65535:
-        raise ValueError(f"'{text}': the port is not from 1 to 65535")
-    return bare, int(port)
+    host, port = split_endpoint(text, default_port=0)
+    if not port or not _begins_with_host(text, host):
+        raise ValueError(
+            f"'{text}' is not host:port: write both, without a scheme and with a port from 1 to 65535, "
+            "as in 127.0.0.1:80 or [::1]:80"
+        )
+    return host, port
 
 
-def _is_host(text: str, *, in_brackets: bool) -> bool:
-    """Return whether this can be resolved: IPv6 in brackets, else a name or IPv4 with labels of 1 to 63 characters."""
-    if in_brackets:
-        return ":" in text
-    return re.fullmatch(r"[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63})*\.?", text) is not None
+def _begins_with_host(text: str, host: str) -> bool:
+    """Return whether it can be resolved: IPv6 in brackets, else a name or IPv4 with labels of 1 to 63 characters."""
+    written = text.rpartition(":")[0]
+    if ":" in host:
+        return written == f"[{host}]"
+    return re.fullmatch(r"[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63})*\.?", written) is not None
 
 
 def _one_word(value: str) -> str:

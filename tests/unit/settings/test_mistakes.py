@@ -6,6 +6,10 @@ import pytest
 
 from tests.support.settings_files import Set, Write, messages_of, problems_of
 
+NOT_HOST_AND_PORT = (
+    "is not host:port: write both, without a scheme and with a port from 1 to 65535, as in 127.0.0.1:80 or [::1]:80"
+)
+
 
 class TestMistakes:
     """Each error has a sentence that begins with its key."""
@@ -59,9 +63,9 @@ class TestMistakes:
             ("[proxy]\nbin = 'x'", "proxy.bin: there is no such key; did you mean proxy.binary?"),
             (
                 "[serf]\nrpc_address = 'x'",
-                "serf.rpc_address: 'x' is not host:port: write both, without a scheme, as in 127.0.0.1:80 or [::1]:80",
+                "serf.rpc_address: 'x' " + NOT_HOST_AND_PORT,
             ),
-            ("[serf]\nrpc_address = 'x:0'", "serf.rpc_address: 'x:0': the port is not from 1 to 65535"),
+            ("[serf]\nrpc_address = 'x:0'", "serf.rpc_address: 'x:0' " + NOT_HOST_AND_PORT),
             ("[serf]\nseeds = ['[::1']", "serf.seeds[0]: '[::1' is not a host, host:port or [IPv6]:port"),
             ("[serf]\nauth_key = ''", "serf.auth_key: is empty; without it, no key is used"),
             ("[admin]\nlisten = 'unix:'", "admin.listen: the path is missing behind unix:"),

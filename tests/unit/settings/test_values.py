@@ -54,6 +54,8 @@ class TestHostPort:
             "::1:80",
             "[]:80",
             "[host]:80",
+            "[::1:80",
+            "host]:80",
             "host:http",
             "host:123456",
             "host:0",
