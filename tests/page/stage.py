@@ -30,7 +30,8 @@ Json = Mapping[str, Any]
 class Stage:
     """The data of the page: a test replaces `status`, and calls `add_event`. `requests` counts those for the page.
 
-    While `delays_listeners` is set, requests for the stream of events get no answer.
+    While `delays_listeners` is set, requests for the stream of events get no answer. Neither do the next
+    `hanging_requests` for the page.
     """
 
     status: Json
@@ -40,6 +41,7 @@ class Stage:
     sends_events: bool = True
     is_away: bool = False
     delays_listeners: bool = False
+    hanging_requests: int = 0
     requests: int = 0
     url: str = ""
     listeners: set[asyncio.Queue[Json | None]] = field(default_factory=set)
@@ -68,6 +70,9 @@ class Stage:
 
     async def _status(self) -> Json:
         self.requests += 1
+        if self.hanging_requests:
+            self.hanging_requests -= 1
+            await asyncio.Event().wait()
         if self.is_away:
             raise web.HTTPServiceUnavailable
         return self.status
@@ -80,6 +85,7 @@ class Stage:
         return web.Response(body=body, headers=page.PAGE_HEADERS)
 
     async def _explanation(self, request: web.Request) -> web.Response:
+        await self._status()
         answer = explanation(at_work(), request.query["node"], request.query.get("if", ""))
         return web.Response(body=page.render_explanation(answer), headers=page.PAGE_HEADERS)
 
@@ -107,7 +113,7 @@ def staged(stage: Stage) -> Iterator[Stage]:
     started, stop = threading.Event(), asyncio.Event()
 
     async def serve() -> None:
-        runner = web.AppRunner(stage.application(), access_log=None, shutdown_timeout=1.0)
+        runner = web.AppRunner(stage.application(), access_log=None, shutdown_timeout=1.0, handler_cancellation=True)
         await runner.setup()
         await web.TCPSite(runner, free_address(), 0).start()
         host, port = runner.addresses[0][:2]

@@ -59,6 +59,29 @@ def test_page_shows_the_state_that_a_changed_tag_sets(balancer: Balancer, chromi
     web.agent.set_tags(state="drain")
     balancer.daemon.wait_event("member.updated", mark, member=web.name)
     chromium.until(lambda page: "drain" in page.text("#services tbody"), "the drain")
+    assert chromium.text(f'tr[data-key="{web.name}"] [data-label=Since]') == "-"
+
+
+def test_restart_does_not_report_an_old_failure_as_new(tmp_path: Path, chromium: Browser) -> None:
+    """Serf still lists the node, and the new daemon has never seen it serve."""
+    with Balancer(tmp_path, {"policy": {"hold_s": 0.5}}) as balancer:
+        balancer.start()
+        dies, stays = balancer.add_web(), balancer.add_web()
+        balancer.wait_served(dies, stays)
+        dies.crash()
+        balancer.wait_gone(dies.name, within=90)
+        balancer.until(lambda: balancer.daemon.command("forget", dies.name).returncode == 0, "it to be forgotten")
+        assert balancer.daemon.end() == 0
+        balancer.write_settings({"policy": {"hold_s": 60}})
+        balancer.daemon.start()
+        balancer.wait_converged()
+        chromium.look(page_of(balancer.daemon), Look(javascript=False))
+        assert "rosterd ready" in chromium.text("#changes")
+        assert dies.name not in chromium.text()
+        chromium.look(f"{page_of(balancer.daemon)}explain?node={dies.name}", Look(javascript=False))
+        assert chromium.text(".reason").startswith("failed for more than")
+        assert "NAT" not in chromium.text()
+        chromium.leave()
 
 
 def test_page_shows_running_requests_of_servers(balancer: Balancer, chromium: Browser) -> None:

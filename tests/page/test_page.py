@@ -55,7 +55,7 @@ class TestContent:
         assert [" ".join(text.split()) for text in chromium.texts(".servers tbody tr")] == [
             "web-2 10.0.0.2:3000 down health check failed: L4CON 2 h 100 7 40 3",
             "web-1 10.0.0.1:3000 up 65 s 100 7 40 0",
-            "v6 [2001:db8::1]:3000 drain 65 s 100 7 +2 40 0",
+            "v6 [2001:db8::1]:3000 drain - 100 7 +2 40 0",
         ]
 
     def test_six_services_fit_on_the_first_screen_and_open_to_charts(self, chromium: Browser, stage: Stage) -> None:
@@ -189,6 +189,20 @@ class TestContent:
         chromium.press(Keys.BACKSPACE * len(last))
         chromium.until(lambda page: len(page.texts("#services tbody th a")) > 1, "all servers again")
 
+    def test_missing_node_is_named_found_and_linked(self, chromium: Browser, stage: Stage) -> None:
+        """It has no server any more."""
+        row = {"node": "web3", "address": "10.0.0.3", "since": "2026-11-25T15:59:00Z", "refuses": False}
+        stage.status = {**quiet(), "missing_nodes": [{**row, "warning": True}]}
+        stage.history = [event(1, "missing_node.noted", level="warning", **row)]
+        for words in ("web3", "10.0.0.3", "missing"):
+            chromium.look(f"{stage.url}?find={words}", Look(javascript=False))
+            assert chromium.text(".missing").startswith("web3 10.0.0.3 missing")
+        assert "Nothing found" not in chromium.text()
+        assert chromium.text(".verdict") == "web3 is missing"
+        assert "web3 at 10.0.0.3 is missing" in chromium.text("#changes")
+        links = {chromium.element(place).get_attribute("href") for place in (".missing a", "#changes a")}
+        assert links == {f"{stage.url}explain?node=web3"}
+
     def test_problem_links_to_its_section_of_the_guide(self, chromium: Browser, stage: Stage) -> None:
         """The daemon serves the guide itself, since other documentation may be unreachable in an outage."""
         stage.status = quiet(service("shop", server("web-1", up=False)))
@@ -303,13 +317,56 @@ class TestUpdates:
         stage.is_away = True
         stage.close_streams()
         chromium.until(lambda page: "rosterd is unreachable" in page.text("#lost"), "the error on the page")
-        assert chromium.title.startswith("Unreachable: ")
+        assert chromium.title.startswith("Unreachable - rosterd")
+        assert [text for text in chromium.texts(".verdict") if text] == ["Unknown"]
+        chromium.until(lambda page: re.search(r"UTC, [1-9]\d* s ago$", page.text("header")), "the age")
+        assert chromium.evaluate(FILTER) == "grayscale(1)"
+        assert chromium.evaluate_later(ICON_LOADS) is True, "the icon needs no request"
         assert "web-1" in chromium.text("#services")
         assert ("alert", "") in chromium.roles()
         stage.is_away = False
         chromium.until(lambda page: page.text("#lost") == "", "the end of the error")
         assert chromium.title.startswith("healthy - ")
+        assert chromium.texts(".verdict") == ["Healthy", "In sync"]
+        assert chromium.evaluate(FILTER) == "none"
+        assert chromium.evaluate("return document.querySelector('link[rel=icon]').href").endswith("/page.svg")
         chromium.until(lambda _: stage.listeners, "the page to listen again")
+
+    def test_explanation_shows_its_age_too_and_keeps_what_is_typed(self, chromium: Browser, stage: Stage) -> None:
+        chromium.look(f"{stage.url}explain?node=web-2")
+        verdict = chromium.text(".verdict")
+        chromium.element("input[name=if]").click()
+        chromium.press("policy.")
+        stage.is_away = True
+        stage.close_streams()
+        chromium.until(lambda page: page.text("header").endswith(" s ago"), "the age")
+        assert (chromium.text(".verdict"), chromium.title) == ("Unknown", "Unreachable - web-2")
+        stage.is_away = False
+        chromium.until(lambda page: page.text(".verdict") == verdict, "the verdict again")
+        assert chromium.evaluate("return document.activeElement.value") == "policy."
+
+    def test_refresh_that_hangs_is_repeated_within_seconds(self, chromium: Browser, stage: Stage) -> None:
+        chromium.look(stage.url)
+        chromium.until(lambda page: page.text("header").endswith(", live"), "the page to be live")
+        stage.hanging_requests = 1
+        chromium.until(lambda page: page.text("#lost"), "the timeout")
+        chromium.until(lambda page: not page.text("#lost"), "the next refresh", within=20)
+
+    def test_focus_follows_a_server_that_moves_and_stays_near_one_that_goes(
+        self, chromium: Browser, stage: Stage
+    ) -> None:
+        """Twenty more servers also add an overview above the table."""
+        chromium.look(stage.url)
+        chromium.evaluate("document.querySelector('tr[data-key=web-2] a').focus()")
+        others = [server(f"app-{number}") for number in range(20)]
+        stage.status = quiet(service("nodes", server("web-1"), server("web-2", up=False), *others))
+        stage.add_event(event(5, "server.down", service="nodes", server="web-2"))
+        chromium.until(lambda page: page.text("#services tbody th a") == "web-2", "the row to move up")
+        assert chromium.evaluate("return document.activeElement.textContent") == "web-2"
+        stage.status = quiet(service("nodes", server("web-1")))
+        stage.add_event(event(6, "member.left", member="web-2"))
+        chromium.until(lambda page: page.texts("#services tbody th a") == ["web-1"], "the row to go")
+        assert chromium.evaluate("return document.activeElement.matches('#service-nodes > summary')")
 
     def test_updates_keep_opened_details_focus_and_selection(self, chromium: Browser, stage: Stage) -> None:
         """Rows stay the same elements."""
@@ -367,8 +424,8 @@ class TestUpdates:
         stage.add_event(joined(6, "web-0", "ab12.9"))
         chromium.until(lambda page: page.evaluate("return window.mutations") > 0, "the change in the regions")
 
-    def test_hidden_page_sends_no_requests(self, chromium: Browser, stage: Stage) -> None:
-        """It closes its connection too, and is updated at once when it is visible again."""
+    def test_hidden_page_ignores_events(self, chromium: Browser, stage: Stage) -> None:
+        """It closes its connection, polls only for its tab, and is updated at once when it is visible again."""
         chromium.look(stage.url)
         chromium.until(lambda _: stage.listeners, "the page to listen")
         with chromium.elsewhere():
@@ -411,6 +468,23 @@ class TestAccessibility:
         """
         assert chromium.evaluate(wide) == []
         assert chromium.evaluate("return document.documentElement.scrollWidth") <= width
+
+    def test_phone_breaks_no_address_of_an_explanation(self, chromium: Browser, stage: Stage) -> None:
+        chromium.look(f"{stage.url}explain?node=web-1", Look(width=320, javascript=False))
+        lines_of_each = chromium.evaluate(
+            """
+            const cells = [...document.querySelectorAll("td")];
+            const texts = cells.map((cell) => cell.firstChild).filter((each) => each?.data);
+            return texts.flatMap((text) => [...text.data.matchAll(/\\d+(\\.\\d+){3}/g)].map((found) => {
+                const range = new Range();
+                range.setStart(text, found.index);
+                range.setEnd(text, found.index + found[0].length);
+                return range.getClientRects().length;
+            }));
+            """
+        )
+        assert set(lines_of_each) == {1}
+        assert chromium.evaluate("return document.documentElement.scrollWidth") <= 320
 
     @each_look
     @pytest.mark.parametrize("scene", [quiet, troubled], ids=["quiet", "troubled"])
@@ -572,6 +646,14 @@ class TestAccessibility:
             chromium.until(lambda page: "web-2" in page.text("#changes"), "another update")
             assert (chromium.evaluate(name) == "fresh") is moves
 
+
+FILTER = "return getComputedStyle(document.getElementById('page')).filter"
+
+ICON_LOADS = """
+    const image = new Image();
+    image.src = document.querySelector("link[rel=icon]").href;
+    image.decode().then(() => done(image.src.startsWith("data:")), () => done(false));
+"""
 
 TEXT_COLOURS = """
     const parse = (text) => text.match(/[\\d.]+/g).map(Number);

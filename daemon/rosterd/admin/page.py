@@ -6,6 +6,7 @@ from other sites, which its content security policy enforces. The template escap
 
 from __future__ import annotations
 
+from base64 import b64encode
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 
 HEADERS = {
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
-    "img-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'",
+    "img-src 'self' data:; base-uri 'none'; form-action 'self'; frame-ancestors 'none'",
     "X-Content-Type-Options": "nosniff",
     "Referrer-Policy": "no-referrer",
     "Cross-Origin-Resource-Policy": "same-origin",
@@ -54,6 +55,11 @@ _FOLDER = files("rosterd.admin") / "page"
 _ICONS = ("page.svg", "page-warning.svg", "page-critical.svg")
 """The favicon by severity."""
 
+_STALE_ICON = f"data:image/svg+xml;base64,{b64encode((_FOLDER / 'page-warning.svg').read_bytes()).decode()}"
+"""The favicon while the daemon is unreachable. It is part of the page, since it cannot be fetched then."""
+
+_TIME = "%Y-%m-%dT%H:%M:%SZ"
+
 _STATIC = {
     "page.css": "text/css",
     "page.js": "text/javascript",
@@ -73,7 +79,7 @@ def _template(name: str) -> jinja2.Template:
     environment = jinja2.Environment(
         autoescape=True, undefined=jinja2.StrictUndefined, trim_blocks=True, lstrip_blocks=True
     )
-    return environment.from_string(_SOURCES[name])
+    return environment.from_string(_SOURCES[name], {"stale_icon": _STALE_ICON})
 
 
 def search_in(query: Mapping[str, str]) -> Search:
@@ -111,16 +117,19 @@ def render(
     headline = ", ".join(dict.fromkeys(each["kind"] for each in urgent)) or verdict["health"]["text"]
     return _template("page.html").render(
         status=status,
-        title=f"{headline} - rosterd {status['agent'].get('address') or ''}".strip(),
+        headline=headline,
+        balancer_name=f"rosterd {status['agent'].get('address') or ''}".strip(),
         icon=_ICONS[severity_of(status)],
         verdicts=(verdict["health"], verdict["sync"]),
-        at=now.strftime("%Y-%m-%dT%H:%M:%SZ"),
+        subjects={each["subject"] for each in problems},
+        at=now.strftime(_TIME),
         urgent=urgent,
         notes=[each for each in problems if not each["urgent"]],
         deploys=list(wording.deploy_lines(status)),
         services=[_marked(each, marks) for each in services],
         service_states=Counter(_state(each, marks) for each in wording.worst_first(status["services"])),
         more_services=more_services,
+        missing=list(filter(search.finds_missing, status.get("missing_nodes", ()))),
         declared=sum(map(wording.is_declared, status["services"])),
         servers=sum(states_in(service).total() for service in status["services"]),
         search=search,
@@ -143,7 +152,8 @@ def render_now(
 
 
 def render_explanation(answer: schema.Explanation, error: str = "") -> bytes:
-    return _template("explanation.html").render(answer=answer, error=error).encode(errors="replace")
+    at = datetime.now(UTC).strftime(_TIME)
+    return _template("explanation.html").render(answer=answer, error=error, at=at).encode(errors="replace")
 
 
 def first_services(services: Sequence[schema.Service]) -> Sequence[schema.Service]:

@@ -31,10 +31,18 @@ def was_never_reached(report: Report, entry: Entry) -> bool:
     view = report.view
     if not isinstance(member, Member) or view is None or view.answered is None:
         return False
+    if had_failed_before_start(report, entry):
+        return False  # it may have served before the daemon started
     ports = Ports(report.services)
     services = ports.matching.services_of(member.tags)
     servers = [(each.name, name) for each in services for name in ports.servers_of(member, each)]
     return bool(servers) and not any(view.has_answered(*key) for key in servers)
+
+
+def had_failed_before_start(report: Report, entry: Entry) -> bool:
+    """Return whether the member has been failed since the agent's first list, which had the agent itself too."""
+    own = report.table.entries.get(report.own_name)
+    return entry.status is Status.FAILED and own is not None and entry.since <= own.since
 
 
 def with_cause(report: Report, exclusion: Exclusion) -> Exclusion:

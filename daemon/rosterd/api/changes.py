@@ -21,6 +21,8 @@ _SENTENCES = {
     "member.failed": "{who} stopped responding to gossip",
     "member.unseen": "{who} disappeared from the member list",
     "member.reaped": "{who} expired from the member list",
+    "missing_node.noted": "{who} at {address} is missing",
+    "missing_node.joined": "{who} answers again",
     "members.changed": "{who} {change}",
     "members.unhealthy": "{who} {change}",
     "server.down": "{who} went down",
@@ -100,8 +102,10 @@ _RESOLVES = {
     "server.readmitted": ("server.ejected",),
     "server.admitted": ("server.damped",),
     "server.manual_state_cleared": ("server.manual_state_set",),
-    "member.returned": ("member.failed", "member.unseen"),
-    "member.left": _SERVER_PROBLEMS,
+    "member.joined": ("missing_node.noted",),
+    "member.returned": ("member.failed", "member.unseen", "missing_node.noted"),
+    "member.left": (*_SERVER_PROBLEMS, "missing_node.noted"),
+    "missing_node.joined": ("missing_node.noted",),
     "service.up": ("service.down", "service.degraded"),
     "service.recovered": ("service.degraded",),
     "service.maintenance_switched": ("service.degraded",),
@@ -130,6 +134,7 @@ class Change:
     """An entry of the recent changes. `mood` is GOOD unless it reports a problem that has not been resolved since.
 
     A deploy has the changes that it consists of as `steps`, oldest first.
+    `node` names the node that a problem is about, for a link to its explanation.
     """
 
     key: str
@@ -138,6 +143,7 @@ class Change:
     mood: Mood
     details: tuple[str, ...] = ()
     steps: tuple[Change, ...] = ()
+    node: str = ""
 
 
 def sentence(event: Json) -> str:
@@ -168,7 +174,9 @@ def changes(events: Iterable[Json], limit: int) -> Sequence[Change]:
 
     def change(event: Json) -> Change:
         details = tuple(line for each in entries[id(event)] for line in _details(each))
-        return Change(str(event.get("id")), str(event.get("time", "")), sentence(event), moods[id(event)], details)
+        mood = moods[id(event)]
+        node = "" if mood is Mood.GOOD else str(event.get("member") or event.get("node") or "")
+        return Change(str(event.get("id")), str(event.get("time", "")), sentence(event), mood, details, node=node)
 
     listed = [event for event in ordered if id(event) in entries]
     routine = (event for event in listed if moods[id(event)] is Mood.GOOD)
@@ -221,6 +229,8 @@ def _moods(ordered: Sequence[Json]) -> Mapping[int, Mood]:
         found[id(event)] = Mood.GOOD if is_resolved else mood_of(event)
         ended = _RESOLVES.get(f"member.{event.get('change')}" if name == "members.changed" else name, ())
         resolved.update((each, subject) for each in ended for subject in subjects)
+        if "missing_node.noted" in ended:  # the node may have returned under another Serf name
+            resolved.add(("missing_node.noted", event.get("node")))
     return found
 
 
@@ -244,12 +254,12 @@ def _only_weights(event: Json) -> bool:
 
 
 def _subjects(event: Json) -> Sequence[str]:
-    subjects = (event.get(key) for key in ("member", "server", "service", "name"))
+    subjects = (event.get(key) for key in ("member", "server", "service", "name", "node"))
     return _listed(event, "names") or [str(next(filter(None, subjects), None))]
 
 
 def _who(event: Json) -> str:
-    if "member" in event:
+    if "member" in event or event.get("node"):
         return str(event.get("node") or event["member"])
     if "members_total" in event:
         return f"{event['members_total']} members"

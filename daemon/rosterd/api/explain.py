@@ -16,7 +16,7 @@ from urllib.parse import quote, urlsplit
 
 from rosterd.api import schema, server_remedies
 from rosterd.api.acme import acme_stages, is_redirected
-from rosterd.api.announced_address import doubt_about, was_never_reached, with_cause
+from rosterd.api.announced_address import doubt_about, had_failed_before_start, was_never_reached, with_cause
 from rosterd.api.explain_rules import maintenance, missing_auth_server, redirect_of, verdicts
 from rosterd.api.manual_notes import notes_answer
 from rosterd.api.problems.gossip_words import RESTORE_TAGS, restore_gossip
@@ -97,7 +97,7 @@ def stages_of(report: Report, entry: Entry, only: str = "") -> Iterator[Stage]:
     """Yield the stages of a known member, or of `only` one server of its range, as far as they can be evaluated."""
     is_alive = entry.status is Status.ALIVE
     age_s = round(report.now - entry.since)
-    text = f"{entry.status.value} for {age_s} s"
+    text = f"{entry.status.value} for {'more than ' if had_failed_before_start(report, entry) else ''}{age_s} s"
     yield _passes("gossip", text) if is_alive else _fails("gossip", text, remedy=_remedy_for_gossip(report, entry))
     if isinstance(entry.subject, Quarantined):
         still = " (it still serves with its last valid tags)" if entry.name in _members_serving(report) else ""

@@ -204,7 +204,7 @@ def _health_age_s(health: Health | None, now: float, traffic: Figures | None) ->
     if health is None:
         return None if traffic is None else traffic.health_age_s
     age = int(now - health.since)
-    return age if traffic is None else max(age, traffic.health_age_s)
+    return age if traffic is None or health.follows_drain else max(age, traffic.health_age_s)
 
 
 def services_answer(overview: Overview, reading: Reading) -> list[schema.Service]:

@@ -334,6 +334,10 @@ class Search:
         line = f"{service} {row['name']} {row.get('address')}:{row.get('port')} {state} {row.get('down_reason', '')}"
         return all(word in line.lower() for word in self.words)
 
+    def finds_missing(self, row: schema.MissingNode) -> bool:
+        line = f"{row['node']} {row['address']} missing".lower()
+        return bool(self.words) and all(word in line for word in self.words)
+
     def finds_service(self, service: schema.Service) -> bool:
         name = _searched(service)
         rows = _all_rows(service)
@@ -478,7 +482,7 @@ def _server_line(row: AnyRow, up: Sequence[ServerRow], *, is_static: bool) -> Se
         mood=mood,
         note=", ".join([*notes, *(["static"] if is_static else [])]),
         weight=str(_weight(row)),
-        since=duration(member.get("health_age_s") if member else None),
+        since=duration(member.get("health_age_s") if member and state in ("up", "down") else None),
         active=_active(row),
         rate=_figure(row.get("rate_per_s")),
         errors=_figure(row.get("errors")),

@@ -38,9 +38,11 @@ from rosterd.model.layered import changed_keys, with_changes
 _ARRIVAL = {
     Status.ALIVE: Transition.JOINED,
     Status.LEAVING: Transition.LEAVING,
-    Status.FAILED: Transition.FAILED,
 }
-"""The transition of a member that was never seen before. A new member that has already left is not reported."""
+"""The transition of a member that was never seen before.
+
+One that has already left or failed is not reported: Serf lists it for a day, so each start would report it again.
+"""
 
 _LEFT_ITSELF = frozenset({Status.LEAVING, Status.LEFT})
 """Statuses that the member itself announces, so its absence afterwards is no loss."""

@@ -162,7 +162,7 @@ async def test_page_has_security_headers_and_its_content_type(path: str, kind: s
             "script-src": "'self'",
             "style-src": "'self'",
             "connect-src": "'self'",
-            "img-src": "'self'",
+            "img-src": "'self' data:",
             "base-uri": "'none'",
             "form-action": "'self'",
             "frame-ancestors": "'none'",

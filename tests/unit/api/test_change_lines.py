@@ -24,12 +24,20 @@ MEMBER = {"member": "web3", "node": "web3"}
         ("config.candidate_loaded", {"settings": ["a.b"], "template": True}, "a.b, template changed"),
         ("proxy.reloaded", {"reasons": ["x", "y"]}, "HAProxy reloaded: x, y"),
         ("config.candidate_rejected", {"error": "line 2\nmore"}, "edit rejected: line 2"),
+        ("missing_node.noted", {"node": "web3", "address": "10.0.0.3"}, "web3 at 10.0.0.3 is missing"),
         ("service.down", {}, "service down"),
         ("later.version_event", {"new": {"a": 1}}, "later version event"),
     ],
 )
 def test_event_is_a_sentence(name, fields, text):
     assert sentence(event(1, name, **fields)) == text
+
+
+def test_missing_node_is_a_problem_with_a_link_until_it_returns_under_any_name():
+    events = [event(n, "missing_node.noted", level="warning", node=f"web{n}", address="10.0.0.3") for n in (3, 4)]
+    events.append(event(5, "member.joined", member="web3-1a2b", node="web3"))
+    found = [(change.mood, change.node) for change in changes(events, MANY)]
+    assert found == [(Mood.GOOD, ""), (Mood.WARN, "web4"), (Mood.GOOD, "")]
 
 
 def test_join_is_one_change_with_its_commands_as_details():

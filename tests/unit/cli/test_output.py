@@ -80,8 +80,8 @@ def test_status_begins_with_verdict_problems_and_servers(capsys: pytest.CaptureF
         "SERVER since reload now 1 s ADDRESS",
         "nodes degraded 1/4 0 7 40 nodes.example.org",
         "web-2 down 65 s 100 0 7 40 10.0.0.1:3000 health check failed: L4CON",
-        "web-3 unknown 65 s 100 0 7 40 10.0.0.1:3000",
-        "web-4 drain 65 s 0 0 7 40 [2001:db8::1]:3000 set manually",
+        "web-3 unknown - 100 0 7 40 10.0.0.1:3000",
+        "web-4 drain - 0 0 7 40 [2001:db8::1]:3000 set manually",
         "web-0 leaving 4 s 0 - 2 -",
         "web-1 up 25 h 100 0 7 40 10.0.0.1:3000",
     ]

@@ -88,11 +88,11 @@ class TestTransitions:
             ("alive", [Transition.JOINED]),
             ("leaving", [Transition.LEAVING]),
             ("left", []),
-            ("failed", [Transition.FAILED]),
+            ("failed", []),
         ],
     )
     def test_first_record_of_a_member_gives_its_transition(self, status: str, transitions: list[Transition]) -> None:
-        """A member that had left before the daemon started is in the table, and no change is reported."""
+        """A member that had left or failed before the daemon started is in the table, and no change is reported."""
         table, changes = step(EMPTY, 0.0, record("web-1", status=status))
         assert statuses(table) == {"web-1": (Status(status), 0.0)}
         assert [change.transition for change in changes] == transitions

@@ -1,4 +1,4 @@
-/* Keeps the page up to date: fetches it again after each event of the daemon, and at intervals.
+/* Keeps the status page or an explanation up to date: fetches it after each event of the daemon, and at intervals.
  *
  * The daemon renders the page. The script replaces the nodes that differ, one by one, so that focus, selection and
  * opened details stay, and a screen reader announces only the new parts of live regions. */
@@ -7,6 +7,9 @@
 (() => {
   const WITH_EVENTS_MS = 2000; // traffic and ages change without an event
   const WITHOUT_EVENTS_MS = 500;
+  const WHILE_HIDDEN_MS = 30000; // title and icon are still seen
+  const MAX_REST_MS = 5000;
+  const AFTER_FAILURE_MS = 1000;
   const AFTER_EVENT_MS = 30; // events often arrive several at once
   const AFTER_INPUT_MS = 150;
   const EVENTS_AGAIN_MS = 30000; // after the daemon has refused the stream
@@ -14,18 +17,20 @@
 
   const page = document.getElementById("page");
   const lost = document.getElementById("lost");
-  const find = document.getElementById("find");
+  const icon = document.querySelector("link[rel=icon]");
   let source = null;
   let timer = null;
   let dueAt = Infinity;
   let refreshing = false;
+  let fetchedAt = Date.now(); // this clock also runs while the reader's machine sleeps
 
   function refreshIn(milliseconds) {
-    const at = performance.now() + milliseconds;
-    if (document.hidden || at >= dueAt) return;
+    const delay = document.hidden ? WHILE_HIDDEN_MS : milliseconds;
+    const at = performance.now() + delay;
+    if (at >= dueAt) return;
     clearTimeout(timer);
     dueAt = at;
-    timer = setTimeout(refresh, milliseconds);
+    timer = setTimeout(refresh, delay);
   }
 
   async function refresh() {
@@ -34,31 +39,68 @@
     refreshing = true;
     const began = performance.now();
     try {
-      const response = await fetch(location.pathname + location.search, { cache: "no-store", signal: AbortSignal.timeout(TIMEOUT_MS) });
-      if (!response.ok) throw new Error(`status ${response.status}`);
-      const found = new DOMParser().parseFromString(await response.text(), "text/html");
-      const wanted = found.getElementById("page");
-      if (!wanted) throw new Error("another page");
-      wanted.querySelector(".live").textContent = isLive() ? ", live" : ", polling";
-      document.title = found.title;
-      const icon = found.querySelector("link[rel=icon]").getAttribute("href");
-      const shown = document.querySelector("link[rel=icon]");
-      if (shown.getAttribute("href") !== icon) shown.setAttribute("href", icon);
-      adopt(page, wanted);
-      say("");
+      show(await fetched());
+      // A page that takes long to make is fetched less often.
+      const rest = Math.min(10 * (performance.now() - began), MAX_REST_MS);
+      refreshIn(Math.max(rest, isLive() ? WITH_EVENTS_MS : WITHOUT_EVENTS_MS));
     } catch (_) {
-      say(`rosterd is unreachable. Showing data from ${page.querySelector(".asof time").textContent}.`);
+      showAsStale();
+      refreshIn(AFTER_FAILURE_MS);
     } finally {
       refreshing = false;
-      // A page that takes long to make is fetched less often.
-      const rest = 10 * (performance.now() - began);
-      refreshIn(Math.max(rest, isLive() ? WITH_EVENTS_MS : WITHOUT_EVENTS_MS));
     }
   }
 
-  function say(words) {
-    if (lost.textContent !== words) lost.textContent = words;
-    document.title = words ? `Unreachable: ${document.title.replace(/^Unreachable: /, "")}` : document.title;
+  async function fetched() {
+    const response = await fetch(location.pathname + location.search, { cache: "no-store", signal: AbortSignal.timeout(TIMEOUT_MS) });
+    if (!response.ok) throw new Error(`status ${response.status}`);
+    const found = new DOMParser().parseFromString(await response.text(), "text/html");
+    if (!found.getElementById("page")) throw new Error("another page");
+    return found;
+  }
+
+  function show(found) {
+    const wanted = found.getElementById("page");
+    wanted.querySelector(".live").textContent = isLive() ? ", live" : ", polling";
+    keepingFocus(() => adopt(page, wanted));
+    showInTab(found.title, found.querySelector("link[rel=icon]").getAttribute("href"));
+    lost.replaceChildren();
+    fetchedAt = Date.now();
+  }
+
+  function showInTab(title, iconUrl) {
+    document.title = title;
+    if (icon.getAttribute("href") !== iconUrl) icon.setAttribute("href", iconUrl);
+  }
+
+  // --- data that may be out of date ---------------------------------------------------------------------------
+
+  // The next `show` undoes all of this.
+  function showAsStale() {
+    if (isStale()) return;
+    page.classList.add("stale");
+    const [verdict, ...others] = page.querySelectorAll(".verdict");
+    verdict.className = "verdict waiting";
+    verdict.textContent = "Unknown";
+    for (const other of others) other.textContent = "";
+    lost.textContent = `rosterd is unreachable. Showing data from ${page.querySelector(".asof time").textContent}.`;
+    showInTab(lost.dataset.title, lost.dataset.icon);
+    showAge();
+  }
+
+  function isStale() {
+    return page.classList.contains("stale");
+  }
+
+  // The age is not in the alert, which a screen reader would then repeat each second.
+  function showAge() {
+    if (isStale()) page.querySelector(".live").textContent = `, ${duration((Date.now() - fetchedAt) / 1000)} ago`;
+  }
+
+  function duration(seconds) {
+    const units = [["s", 1, 100], ["min", 60, 100], ["h", 3600, 48], ["d", 86400, Infinity]];
+    const [unit, length] = units.find(([, length, limit]) => seconds < length * limit);
+    return `${Math.round(seconds / length)} ${unit}`;
   }
 
   // --- events -------------------------------------------------------------------------------------------------
@@ -81,20 +123,31 @@
     };
   }
 
-  // A hidden page fetches nothing and holds no connection.
+  // A hidden page holds no connection.
   document.addEventListener("visibilitychange", () => {
     if (document.hidden) {
       clearTimeout(timer);
       dueAt = Infinity;
       if (source) source.close();
       source = null;
-    } else {
-      listen();
-      refreshIn(0);
     }
+    listen();
+    refreshIn(0);
   });
 
   // --- replacing what differs ---------------------------------------------------------------------------------
+
+  // A row loses the focus when it moves. If the row is gone, its table or its service gets the focus.
+  function keepingFocus(change) {
+    const around = [];
+    for (let node = document.activeElement; page.contains(node); node = node.parentElement) around.push(node);
+    change();
+    for (const node of around.filter((each) => each.isConnected)) {
+      const target = node.matches("details") ? node.querySelector("summary") : node;
+      if (target !== document.activeElement) target.focus({ preventScroll: true });
+      if (target === document.activeElement) return;
+    }
+  }
 
   function adopt(here, wanted) {
     // The reader opens and closes details; the daemon does so only when a search begins or ends.
@@ -106,7 +159,7 @@
       // Opened details stay open, and the highlight of a fresh change continues.
       if (!wanted.hasAttribute(name) && !["open", "data-fresh"].includes(name)) here.removeAttribute(name);
     }
-    // Removals come first: no remaining node has to be moved then, which would lose its focus and selection.
+    // Removals come first: no remaining node has to be moved then, which would lose its selection.
     const keys = new Set([...wanted.children].map(keyOf));
     for (const child of [...here.children]) {
       if (!keys.has(keyOf(child)) && keyOf(child) !== null) child.remove();
@@ -165,15 +218,19 @@
   // --- finding servers ----------------------------------------------------------------------------------------
 
   // The daemon searches, since the page has only some of thousands of servers; the address of the page has the search.
-  const field = find.querySelector("input");
-  find.querySelector("button").hidden = true;
-  find.addEventListener("submit", (event) => event.preventDefault());
-  find.addEventListener("input", () => {
-    const wanted = field.value.trim();
-    history.replaceState(null, "", wanted ? `?find=${encodeURIComponent(wanted)}` : "./");
-    refreshIn(AFTER_INPUT_MS);
-  });
+  function searchWhileTyping(find) {
+    const field = find.querySelector("input");
+    find.querySelector("button").hidden = true;
+    find.addEventListener("submit", (event) => event.preventDefault());
+    find.addEventListener("input", () => {
+      const wanted = field.value.trim();
+      history.replaceState(null, "", wanted ? `?find=${encodeURIComponent(wanted)}` : "./");
+      refreshIn(AFTER_INPUT_MS);
+    });
+  }
 
+  document.querySelectorAll("#find").forEach(searchWhileTyping);
+  setInterval(showAge, 1000);
   listen();
   refreshIn(0);
 })();

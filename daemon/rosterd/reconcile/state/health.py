@@ -41,10 +41,14 @@ NOTHING_TRIED: Final[Mapping[str, frozenset[str]]] = {}
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """Whether a server or a service is up, and since when (monotonic seconds)."""
+    """Whether a server or a service is up, and since when (monotonic seconds).
+
+    `follows_drain` says that the server was out of service until then, which HAProxy's own age may not show.
+    """
 
     is_up: bool
     since: float
+    follows_drain: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -247,6 +251,7 @@ class HealthHistory:
         """Record the health of these servers, and yield those that have come up or gone down."""
         known: dict[ServerKey, Health] = {}
         gone = []
+        wanted_before = self._wanted[service].by_name if service in self._wanted else {}
         for name in names:
             key = service, name
             last = self.servers.get(key)
@@ -254,7 +259,8 @@ class HealthHistory:
             if health is None:
                 gone.append(key)
                 continue
-            known[key] = health
+            was_out = name in wanted_before and not _is_wanted(wanted_before[name])
+            known[key] = replace(health, follows_drain=True) if was_out else health
             if _has_turned(last, health):
                 reason = "" if health.is_up else details.why_down(service, seen[name])
                 yield ServerHealthChange(service, name, health.is_up, reason, now - last.since if last else None)

@@ -123,6 +123,14 @@ def test_server_that_was_taken_out_of_service_is_no_outage(gone: tuple[Backend, 
     assert ("nodes", "a") not in history.servers, "one that comes back begins anew"
 
 
+def test_health_that_begins_after_a_drain_says_so() -> None:
+    history = HealthHistory()
+    events(history, 1, wanted("a", weight=0), a=UP)
+    events(history, 2, wanted("a", "b"), a=UP, b=UP)
+    events(history, 3, wanted("a", "b"), a=replace(UP, weight=50), b=UP)
+    assert dict(history.servers) == {("nodes", "a"): Health(True, 2, True), ("nodes", "b"): Health(True, 2)}
+
+
 def test_service_whose_last_server_is_taken_out_is_down() -> None:
     """Clients get errors then, whatever the reason is."""
     history = HealthHistory()
