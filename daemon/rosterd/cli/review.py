@@ -16,7 +16,7 @@ from rosterd.config.review.idle_connections import lasting_idle_connections
 from rosterd.config.review.join_reloads import join_reloads
 from rosterd.config.review.kinds import Kind
 from rosterd.config.review.lost_values import lost_values, samples_with
-from rosterd.config.review.old_lines import differences
+from rosterd.config.review.old_lines import client_ports_by_backend, differences
 from rosterd.config.review.overridden_lines import overridden_description, overridden_json_log
 from rosterd.config.review.repeated_writes import repeated_writes
 from rosterd.config.review.server_lines import fixed_choices, second_writer, unchecked_members, unequal_weights
@@ -31,7 +31,6 @@ from rosterd.config.review.sticky_clients import (
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.samples import sample_backends
 from rosterd.config.templates.service_facts import as_weighted, assumed_facts
-from rosterd.config.templates.template_rules import place_of_line
 from rosterd.config.templates.template_variables import SAMPLES
 from rosterd.errors import ProxyError, TemplateError
 from rosterd.haproxy_check import master_of
@@ -75,7 +74,8 @@ async def review(
         findings += await _of_own_lines(renderer, revision, proxies, sampled, version)
     for section, service in _with_services(proxies, revision):
         findings += moving_clients(section, service, version_of(version))
-    return [each._replace(place=place_of_line(each.line, template)) for each in dict.fromkeys(findings)]
+    origins = template.origins()
+    return [each._replace(place=origins.place_of(each.line)) for each in dict.fromkeys(findings)]
 
 
 def _with_services(proxies: Iterable[Proxy], revision: ConfigRevision) -> Iterator[tuple[Proxy, ServiceSettings]]:
@@ -160,6 +160,7 @@ def _of_text(
         yield from overridden_json_log(proxy)
         yield from moving_slots(proxy)
         yield from lasting_idle_connections(proxy)
+    client_ports = client_ports_by_backend(proxies)
     assumed = {each.name: assumed_facts(each) for each in revision.services}
     for proxy, service in _with_services(proxies, revision):
         facts = revision.facts[service.name]
@@ -171,7 +172,7 @@ def _of_text(
         yield from missing_cookies(proxy)
         yield from cutting_drains(proxy, service)
         yield from second_writer(proxy)
-        yield from differences(proxy, service, proxies)
+        yield from differences(proxy, service, client_ports[proxy.name])
         yield from fixed_choices(proxy)
     with_members = [proxy for proxy, service in _with_services(proxies, revision) if service.match]
     for proxy in with_members:

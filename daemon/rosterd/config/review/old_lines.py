@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
 
 from rosterd.config.review.finding import Finding
 from rosterd.config.review.kinds import Kind
@@ -27,14 +28,14 @@ _NO_PORT = re.compile(r"(?:(?:ip|tcp)v?[46]?@)?(?:[\w.-]+|\[.*\]|.*(?=:))(?::(?:
 """An address without a port, or with an offset. HAProxy then takes the port from the client's connection."""
 
 
-def differences(proxy: Proxy, service: ServiceSettings, proxies: Sequence[Proxy]) -> Iterator[Finding]:
+def differences(proxy: Proxy, service: ServiceSettings, client_ports: Collection[str]) -> Iterator[Finding]:
     """Yield a finding for each difference. A sorry server and the settings' static servers are no old lines."""
     of_settings = set(map(static_name, service.static_servers))
     old = [line for line in active(proxy, fixed(proxy)) if name_of(line) not in of_settings]
     if not old or not members(proxy):
         return
     found = {
-        Kind.DIFFERENT_PORT: _of_ports(proxy, old, service.port, proxies),
+        Kind.DIFFERENT_PORT: _of_ports(proxy, old, service.port, client_ports),
         Kind.DIFFERENT_OPTIONS: _of_options(proxy, old, members(proxy)[0]),
     }
     for kind, of_kind in found.items():
@@ -89,13 +90,13 @@ def _listed(options: Sequence[str]) -> str:
 
 
 def _of_ports(
-    proxy: Proxy, old: Sequence[ConfigLine], port: int, proxies: Sequence[Proxy]
+    proxy: Proxy, old: Sequence[ConfigLine], port: int, client_ports: Collection[str]
 ) -> Iterator[tuple[str, str]]:
     addresses = [proxy.address_of(line) for line in old]
     ports = {address.rpartition(":")[2] for address in addresses}
     if all(map(_NO_PORT.fullmatch, addresses)):
         has_offset = any(each.startswith(("+", "-")) for each in ports)
-        if has_offset or _client_ports(proxy, proxies) - {str(port)}:
+        if has_offset or any(each != str(port) for each in client_ports):
             yield (
                 f"they take their port from the client's connection, but a member gets each connection at port {port}",
                 "for each port, write a section and a service with that `port`",
@@ -107,11 +108,13 @@ def _of_ports(
         )
 
 
-def _client_ports(backend: Proxy, proxies: Sequence[Proxy]) -> set[str]:
-    """Return the ports and ranges, as written, on which the clients of a section arrive."""
-    binds: list[str] = []
+def client_ports_by_backend(proxies: Sequence[Proxy]) -> defaultdict[str, set[str]]:
+    """Return the ports and ranges, as written, on which the clients of each section with servers arrive."""
+    found = defaultdict[str, set[str]](set)
     for proxy in proxies:
-        targets = map(name_of, proxy.all("use_backend"))
-        if proxy is backend or backend.name in (*targets, proxy.value("default_backend")):
-            binds += map(name_of, proxy.all("bind"))
-    return {address.rpartition(":")[2] for each in binds for address in each.split(",") if "$" not in address}
+        addresses = (address for line in proxy.all("bind") for address in name_of(line).split(","))
+        ports = {address.rpartition(":")[2] for address in addresses if "$" not in address}
+        itself = [proxy.name] if proxy.head.has_servers else []
+        for backend in (*itself, *map(name_of, proxy.all("use_backend")), proxy.value("default_backend")):
+            found[backend] |= ports
+    return found

@@ -6,7 +6,8 @@ Source: HAProxy's configuration manual, "retry-on", "disable-l7-retry" and "Usin
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Container, Iterator, Mapping, Sequence
 
 from rosterd.config.review.finding import Finding
 from rosterd.config.review.kinds import Kind
@@ -29,17 +30,19 @@ _TERM = re.compile(r"(!?) ?(?:\{ (.*?) \}|([^ !]+))")
 
 def repeated_writes(proxies: Sequence[Proxy], meant: Container[str]) -> Iterator[Finding]:
     """Yield a finding for each such frontend. In the backends that are `meant`, the settings ask for it."""
-    replaying = [each for each in proxies if each.name not in meant and _replays(each)]
-    for frontend in (each for each in proxies if each.head.keyword != "backend"):
-        for backend in replaying:
-            if methods := [method for method in _WRITES if _is_repeated(method, frontend, backend)]:
-                yield Finding(
-                    Kind.REPEATED_WRITE,
-                    f"through {frontend.title}, a write ({', '.join(methods)}) can be delivered more than once, "
-                    f"because of `retry-on {backend.value('retry-on')}`",
-                    f"make `{GUARD}` the first rule of {backend.title}",
-                    frontend.head.heading,
-                )
+    replaying = {each.name: each for each in proxies if each.name not in meant and _replays(each)}
+    positions = {name: position for position, name in enumerate(replaying)}
+    for frontend in (each for each in proxies if each.head.keyword != "backend" and replaying):
+        repeated = _repeated_methods(frontend, replaying)
+        for name in sorted(repeated, key=positions.__getitem__):
+            backend = replaying[name]
+            yield Finding(
+                Kind.REPEATED_WRITE,
+                f"through {frontend.title}, a write ({', '.join(repeated[name])}) can be delivered more than once, "
+                f"because of `retry-on {backend.value('retry-on')}`",
+                f"make `{GUARD}` the first rule of {backend.title}",
+                frontend.head.heading,
+            )
 
 
 def _replays(proxy: Proxy) -> bool:
@@ -48,21 +51,34 @@ def _replays(proxy: Proxy) -> bool:
     return not _UNPROCESSED.issuperset(proxy.value("retry-on").split())
 
 
-def _is_repeated(method: str, frontend: Proxy, backend: Proxy) -> bool:
-    return _may_reach(method, frontend, backend) and not _guards(method, frontend) and not _guards(method, backend)
+def _repeated_methods(frontend: Proxy, replaying: Mapping[str, Proxy]) -> Mapping[str, list[str]]:
+    """Return the writes that each of these backends can repeat for the clients of a frontend."""
+    repeated = defaultdict[str, list[str]](list)
+    for method in (each for each in _WRITES if not _guards(each, frontend)):
+        reached = _reached(method, frontend)
+        for name in replaying if reached is None else reached:
+            if name in replaying and not _guards(method, replaying[name]):
+                repeated[name].append(method)
+    return repeated
 
 
-def _may_reach(method: str, frontend: Proxy, backend: Proxy) -> bool:
+def _reached(method: str, frontend: Proxy) -> set[str] | None:
+    """Return the backends that a request with this method may reach; None if that can be any."""
+    reached = set()
     for rule in frontend.all("use_backend"):
         target = "".join(rule.words[1:2])
         applies = _applies(rule, method, frontend)
-        is_computed = "%" in target or "$" in target
-        if (is_computed or target == backend.name) and applies is not False:
-            return True
-        if applies and not is_computed:
-            return False
+        if applies is False:
+            continue
+        if "%" in target or "$" in target:
+            return None
+        reached.add(target)
+        if applies:
+            return reached
     default = frontend.value("default_backend")
-    return default == backend.name or "$" in default or (not default and frontend is backend)
+    if "$" in default:
+        return None
+    return reached | {default or (frontend.name if frontend.head.has_servers else "")}
 
 
 def _guards(method: str, proxy: Proxy) -> bool:

@@ -6,20 +6,22 @@ import re
 from dataclasses import dataclass, field
 from functools import lru_cache
 
+from rosterd.proxy.config_text.origins import Origins
+
 SHIPPED_PREFIX = "rosterd:"
 """Begins the name of each file that came with this version: the shipped template and its fragments."""
 
 SHIPPED = f"{SHIPPED_PREFIX}shipped"
 """The name under which a template extends the one that came with this version. Public interface."""
 
-MAX_TEXT = 4 * 1024 * 1024
-"""Maximum characters of a rendered configuration: ten thousand servers need less than a million."""
-
-MAX_SOURCE = 512 * 1024
+MAX_SOURCE = 8 * 1024 * 1024
 """Maximum characters of a template with its included files: the daemon itself parses them for names of files."""
 
+MAX_TEXT = 4 * 1024 * 1024
+"""Maximum characters that rendering adds to a template's own: ten thousand servers need less than a million."""
+
 MAX_FRAME = 1024 * 1024
-"""Maximum characters of a configuration without members, or with sample members."""
+"""The same without members, or with sample members."""
 
 TEXT_PER_SERVICE = 4096
 """Further characters for each service: the limits are meant for endless loops, not for many services."""
@@ -72,6 +74,11 @@ class Template:
         return frozenset((self.label, *(part.label for part in self.parts)))
 
     @property
+    def size(self) -> int:
+        """The characters of its files, without the shipped ones."""
+        return len(self.source) + sum(len(part.source) for part in self.parts if not part.is_shipped)
+
+    @property
     def may_ignore_lines(self) -> bool:
         """False if no file extends another one, or if one is the shipped template: an ignored line is then an error."""
         if any(part.name == SHIPPED for part in self.parts):
@@ -115,6 +122,10 @@ class Template:
     def own_lines(self) -> Template:
         """The template without the shipped fragments."""
         return Template(self.label, self.source, tuple(part for part in self.parts if not part.is_shipped))
+
+    def origins(self) -> Origins:
+        """Return a new index of the lines. Keep it for all searches of one task."""
+        return Origins({self.label: self.source} | {part.label: part.source for part in self.parts})
 
 
 @lru_cache(maxsize=18)  # six questions about the applied template, the last good one and a candidate

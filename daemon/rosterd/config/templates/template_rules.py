@@ -28,7 +28,6 @@ from rosterd.config.templates.template_variables import WITHOUT_TLS, Trial
 from rosterd.model import AdminState, Backend, Server
 from rosterd.model.memo import once_for_each
 from rosterd.paths import ACME_MAP
-from rosterd.proxy.config_text.diagnostics import template_line
 from rosterd.proxy.config_text.parser import ParsedSection, Section, sections_of
 from rosterd.proxy.runtime_api.responses import Recent
 from rosterd.settings import ProxySettings, ServiceSettings, TlsSettings
@@ -131,8 +130,9 @@ def broken_rules(
     if proxy.keep_counters:
         found += _of_counters(trial.judged, proxy)
     sentences: dict[tuple[str, str], str] = {}
+    origins = template.origins()
     for each in found:
-        place = place_of_line(each.text, template)
+        place = origins.place_of(each.text)
         sentences.setdefault((each.key, place), _sentence(each, place))
     return (*_trailing_whitespace(template), *sentences.values())[:MAX_RULES_SHOWN] if sentences else ()
 
@@ -313,13 +313,6 @@ def _sentence(rule: BrokenRule, place: str) -> str:
 def without_quote(sentence: str) -> str:
     """Return a broken rule without the line that it quotes, whose values may be secrets."""
     return _QUOTE.split(sentence)[0]
-
-
-def place_of_line(line: str, template: Template) -> str:
-    """Return the template's file and line that made this line of the text; only the file if it is not certain."""
-    files = ((template.label, template.source), *((part.label, part.source) for part in template.parts))
-    found = [(label, number) for label, source in files if (number := template_line(line, source)) is not None]
-    return f"{found[0][0]}:{found[0][1]}" if len(found) == 1 else template.label
 
 
 # --- reading ----------------------------------------------------------------------------------------------------

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from rosterd.proxy.config_text.inheritance import with_inherited
 from rosterd.proxy.config_text.lines import ConfigLine, ConfigSection, SectionText
@@ -16,6 +16,10 @@ class Proxy:
 
     head: ConfigSection
     lines: tuple[ConfigLine, ...]
+    _by_start: dict[int, dict[tuple[str, ...], list[ConfigLine]]] = field(
+        default_factory=dict, init=False, compare=False, repr=False
+    )
+    """The lines by their first word, or words. A frontend may have thousands of rules, and of searches."""
 
     @property
     def name(self) -> str:
@@ -36,7 +40,11 @@ class Proxy:
 
     def all(self, *start: str) -> list[ConfigLine]:
         """Return the lines that begin with these words."""
-        return [line for line in self.lines if tuple(line.words[: len(start)]) == start]
+        if (index := self._by_start.get(len(start))) is None:
+            index = self._by_start[len(start)] = {}
+            for line in self.lines:
+                index.setdefault(tuple(line.words[: len(start)]), []).append(line)
+        return list(index.get(start, ()))
 
     def last(self, keyword: str) -> ConfigLine | None:
         """Return the line with this keyword that applies."""
