@@ -74,7 +74,7 @@ def test_template_that_is_too_large_with_its_included_files_is_refused(sources: 
     part.write_text("global\n", encoding="utf-8")
     compiled(sources.template())
     part.write_text(remark, encoding="utf-8")
-    with pytest.raises(TemplateError, match=f"^{sources.template_file}: is larger than {MAX_SOURCE} characters with"):
+    with pytest.raises(TemplateError, match=f"^{sources.template_file}: has more than 8,388,608 characters with"):
         sources.template()
     assert sources.template_files().files == (sources.template_file, part)
 

@@ -57,7 +57,7 @@ def test_each_request_is_answered_in_order_until_the_parent_ends() -> None:
 @pytest.mark.parametrize(
     ("source", "max_text", "error"),
     [
-        ("{{ 'x' * 10 }}", 9, "t.j2: the text is longer than 9 characters"),
+        ("{{ 'x' * 10 }}", 9, "t.j2: the rendered configuration is longer than 9 characters"),
         # No machine has that much memory, so the kernel refuses it at once.
         ("{{ 'x' * 2 ** 62 }}", MAX_FRAME, "t.j2: rendering takes more than 512 MiB of memory"),
     ],

@@ -45,7 +45,7 @@ def renderer(child) -> Renderer:
     [
         ("{% for i in range(10**9) %}{% endfor %}", "Range too big"),
         ("{{ 'x' * 10**10 }}", "more than 512 MiB of memory"),
-        ("{% for i in range(2000) %}{{ 'x' * 1000 }}{% endfor %}", "the text is longer than"),
+        ("{% for i in range(2000) %}{{ 'x' * 1000 }}{% endfor %}", "the rendered configuration is longer than"),
         ("{{ ''.__class__.__mro__ }}", "rendered in a sandbox"),
         ("{{ proxy.__init__.__globals__ }}", "rendered in a sandbox"),
         ("{{ proxy.__class__ }}", "rendered in a sandbox"),
@@ -70,6 +70,12 @@ async def test_template_compiled_ahead_does_not_disturb_the_request_for_another_
     child.compile_ahead(Template("new.j2", MARK + "# new\n" + source))
     with closing(Renderer(child)) as renderer:
         assert (await renderer.revision(Settings(), Template("good.j2", MARK))).structure != ""
+
+
+async def test_length_limit_does_not_apply_to_the_lines_of_a_large_file(renderer: Renderer) -> None:
+    source = "# a line of the operator's own\n" * 100_000
+    (text,) = await renderer.texts(Template("t.j2", source), [variables("", ProxySettings(), (), ())], MAX_FRAME)
+    assert text == source
 
 
 async def test_length_limit_does_not_apply_to_the_text_of_many_services(renderer: Renderer) -> None:

@@ -242,7 +242,7 @@ class TestErrors:
         template = compile_template("ab\n{{ structure }}\n", "t.j2")
         variables = template_variables.variables("cd", PROXY, (NODES,), ())
         assert text_by(template, variables, 6) == "ab\ncd\n"
-        with pytest.raises(TemplateError, match=r"^t\.j2:\?: the text is longer than 5 characters$"):
+        with pytest.raises(TemplateError, match=r"^t\.j2: the rendered configuration is longer than 5 characters: "):
             text_by(template, variables, 5)
 
     def test_block_tags_leave_no_blank_lines(self) -> None:

@@ -17,6 +17,9 @@ from rosterd.settings.load import Amendment
 from rosterd.system.file_reader import FilesHang, read_within
 from rosterd.system.files import decoded, read_regular
 
+_MAX_BYTES = 4 * MAX_SOURCE
+"""UTF-8 takes up to four bytes for a character."""
+
 
 @dataclass(frozen=True, slots=True)
 class TemplateFiles:
@@ -90,7 +93,7 @@ class Sources:
             names += _included_names(parts[name].source, str(file)) if room >= 0 else ()
         own = sorted(name for name in (*parts, *absent) if not name.startswith(SHIPPED_PREFIX))
         files = (path, *(path.parent / name for name in own))
-        why = "" if room >= 0 else f"{path}: is larger than {MAX_SOURCE} characters with the files that it includes"
+        why = "" if room >= 0 else f"{path}: {_too_large(has_parts=len(source) <= MAX_SOURCE)}"
         return TemplateFiles(path, source, why, tuple(parts.values()), absent, files)
 
     def _remedy(self) -> str:
@@ -99,6 +102,11 @@ class Sources:
         if self.settings_file is not None:
             return named
         return f"{named}, and there is no settings file {SETTINGS_FILE}: name one with --settings FILE"
+
+
+def _too_large(*, has_parts: bool) -> str:
+    size = f"has more than {MAX_SOURCE:,} characters{' with the files that it includes' if has_parts else ''}"
+    return f"{size}: move long lists of addresses or names into files that HAProxy reads, such as with `acl ... -f`"
 
 
 def shipped_parts(names: Iterable[str]) -> tuple[Part, ...]:
@@ -167,7 +175,7 @@ def read_or_reason(path: Path) -> str:
     HAProxy reads bytes, so those that are not UTF-8 reach it unchanged, as lone surrogates in between.
     """
     try:
-        return decoded(read_regular(path), "surrogateescape")
+        return decoded(read_regular(path, _MAX_BYTES), "surrogateescape")
     except OSError as error:
         raise Unreadable(f"cannot be read: {error.strerror}") from error
     except UnicodeDecodeError as error:

@@ -17,7 +17,7 @@ from rosterd.config.editing.files import TemplateFiles, Unreadable, with_current
 from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.rollout import EditRollout
-from rosterd.config.templates.template import Part, Template
+from rosterd.config.templates.template import MAX_SOURCE, Part, Template
 from rosterd.errors import SettingsError, StateDirUnreadable, TemplateError
 from rosterd.settings import Settings
 from rosterd.system.files import PRIVATE, read_regular, replace_file
@@ -26,6 +26,9 @@ from rosterd.system.state_writer import StateWriters
 log = structlog.get_logger(__name__)
 
 GOOD_TEMPLATE = "last-good.cfg.j2"
+
+_MAX_BYTES = 16 * MAX_SOURCE
+"""JSON takes up to twelve bytes for a character."""
 
 _BUNDLE = "rosterd template with its included files"
 """The mark of a kept template with included files, which is JSON instead of the template's text."""
@@ -69,7 +72,7 @@ class GoodTemplate:
         """Replace the file in one step, unless it has this content. Raises ValueError if it is newer or damaged."""
         content = _bundled(template).encode()
         try:
-            present = read_regular(self._path)
+            present = read_regular(self._path, _MAX_BYTES)
         except OSError:
             present = None
         if present == content:
@@ -86,7 +89,7 @@ def read_good_template(state_dir: Path) -> Template | None:
     """Return the kept template; None if there is none, or it cannot be read."""
     path = state_dir / GOOD_TEMPLATE
     try:
-        source, parts = _unbundled(read_regular(path), str(path))
+        source, parts = _unbundled(read_regular(path, _MAX_BYTES), str(path))
     except (OSError, ValueError):  # `keep` reports it
         return None
     return Template(str(path), source, parts)

@@ -57,9 +57,8 @@ def with_length(message: bytes) -> bytes:
 
 def max_cpu_s(template: Template, variables: Iterable[Variables] = ()) -> float:
     """Return the CPU time in which a template has to be compiled, and rendered with each of these variables."""
-    characters = len(template.source) + sum(len(part.source) for part in template.parts if not part.is_shipped)
     services = sum(len(each.services) for each in variables)
-    return CPU_S + characters // CHARACTERS_PER_CPU_S + CPU_PER_SERVICE_S * services
+    return CPU_S + template.size // CHARACTERS_PER_CPU_S + CPU_PER_SERVICE_S * services
 
 
 END_WITHIN_S = 1.0

@@ -144,7 +144,7 @@ class Renderer:
             TemplateError: with the file and the line of a mistake.
         """
         variables = tuple(variables)
-        max_text += TEXT_PER_SERVICE * max(len(each.services) for each in variables)
+        max_text += template.size + TEXT_PER_SERVICE * max(len(each.services) for each in variables)
         count = len(variables) if loops is None else len(Separated._fields)
         async with self._one_at_a_time:
             for is_last_attempt in False, True:

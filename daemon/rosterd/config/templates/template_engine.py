@@ -173,6 +173,9 @@ def generated(template: Template, variables: Variables, max_text: int, kind: typ
     values = {each.name: getattr(variables, each.name) for each in fields(variables)}
     try:
         yield from _bounded(compiled(template, kind).generate(values), max_text)
+    except _TooLong:
+        size = f"the rendered configuration is longer than {max_text:,} characters"
+        raise TemplateError(f"{template.label}: {size}: is there a loop that writes too much?") from None
     except SecurityError as error:
         place = place_of(template, error.__traceback__)
         message = f"{error}; templates are rendered in a sandbox: leave it out"
@@ -212,12 +215,16 @@ def ignored_lines(template: Template) -> list[str]:
     return list(_ignored(_parsed(template)))
 
 
+class _TooLong(Exception):
+    """The output has passed its limit."""
+
+
 def _bounded(pieces: Iterable[str], max_text: int) -> Iterator[str]:
     room = max_text
     for piece in pieces:
         room -= len(piece)
         if room < 0:
-            raise ValueError(f"the text is longer than {max_text} characters")
+            raise _TooLong
         if not piece.isascii():
             piece.encode("utf-8", "surrogateescape")  # or the write fails later, without the template's name
         yield piece
