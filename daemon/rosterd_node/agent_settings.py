@@ -144,7 +144,10 @@ def keys_of(keyring: str) -> tuple[str, ...]:
     Raises:
         ValueError: the text is not a keyring, or has no key.
     """
-    keys = json.loads(keyring)
+    try:
+        keys = json.loads(keyring)
+    except RecursionError:
+        keys = None
     if not isinstance(keys, list) or not keys or not all(isinstance(key, str) and _is_key(key) for key in keys):
         raise ValueError("no list of keys")
     return tuple(keys)

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import json
-import tomllib
 from collections.abc import Collection, Mapping
 from typing import Final
 
+from rosterd.system.files import parse_toml
 from rosterd_ctl.errors import Refused
 
 FILE: Final = "open-projects.toml"
@@ -23,7 +23,7 @@ def only(projects: Collection[str]) -> dict[str, bytes]:
 
 def listed_in(files: Mapping[str, bytes]) -> set[str]:
     try:
-        return set(tomllib.loads(files.get(FILE, b"").decode()).get("policy", {}).get("open_projects", [ALL]))
+        return set(parse_toml(files.get(FILE, b"").decode()).get("policy", {}).get("open_projects", [ALL]))
     except (ValueError, TypeError, AttributeError) as error:
         raise Refused(f"{FILE} in a balancer's settings folder is damaged ({error}): correct it there") from None
 

@@ -16,8 +16,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
-import yaml
-
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.jobs import in_parallel, run, run_process
 from rosterd_ctl.project import complaints, compose
@@ -26,6 +24,7 @@ from rosterd_ctl.project.env_files import EnvFiles
 from rosterd_ctl.project.extension import parse_project_keys, parse_service_keys
 from rosterd_ctl.project.ignored_keys import dotted_keys, lost_keys
 from rosterd_ctl.project.model import EXTENSION, Document, External
+from rosterd_ctl.project.yaml_text import parse_yaml, require_shallow
 
 OWN_ENGINE: Final = ""
 """In the place of a URL: the engine that `docker` uses."""
@@ -88,6 +87,7 @@ class Checkout:
         self._env_files = EnvFiles(selection.env_files)
         self._unset: list[str] = []
         self._variables: dict[str, str] = {}
+        self._are_files_shallow = False
 
     @property
     def has_project(self) -> bool:
@@ -120,7 +120,7 @@ class Checkout:
         if not self.has_project:
             raise Refused("there is no Compose file here: go to the project's folder, or give -f")
         resolved, unresolved = in_parallel(self._config, (["--format=json"], ["--no-path-resolution"]))
-        written = _parse_yaml(compose.with_home_named(_checked_output(unresolved)))
+        written = parse_yaml(compose.with_home_named(_checked_output(unresolved)))
         config = self._resolved(resolved, written)
         self._unset = complaints.unset_in(resolved.stderr)
         targets = self._parse_targets(written)
@@ -176,7 +176,7 @@ class Checkout:
         for options in ([], ["--no-interpolate"]):  # their variables may be missing here
             done = self._config(options, ["--profile=*"])
             if done.returncode == 0:
-                services = _parse_yaml(done.stdout)["services"].items()
+                services = parse_yaml(done.stdout)["services"].items()
                 return {name: service for name, service in services if name not in active and service.get("profiles")}
         return {}
 
@@ -265,7 +265,7 @@ class Checkout:
             return ""
 
     def _read_as_written(self, *options: str) -> Document:
-        return _parse_yaml(compose.with_home_named(_checked_output(self._config(["--no-path-resolution", *options]))))
+        return parse_yaml(compose.with_home_named(_checked_output(self._config(["--no-path-resolution", *options]))))
 
     def _resolved(self, printed: subprocess.CompletedProcess[str], written: Document) -> Document:
         """Return Compose's resolved file.
@@ -294,6 +294,7 @@ class Checkout:
     @contextlib.contextmanager
     def _compose(self, *, has_override: bool) -> Iterator[tuple[list[str], dict[str, str]]]:
         """Yield the command and the variables that select the project. An override is read from the input."""
+        self._require_shallow_files()
         chosen = self._selection
         environ = os.environ | {"PWD": str(self.folder)} | self._variables
         command = ["docker", "compose"]
@@ -307,6 +308,15 @@ class Checkout:
             environ |= {"COMPOSE_FILE": "\n".join([*self._implied_files(), "-"]), "COMPOSE_PATH_SEPARATOR": "\n"}
         with self._env_files.options() as env_files:
             yield [*command, *env_files], environ
+
+    def _require_shallow_files(self) -> None:
+        """Raise Refused before Compose spends minutes on a file."""
+        if self._are_files_shallow:
+            return
+        overrides = [] if self._selection.files else [self.folder / name for name in _OVERRIDES]
+        for file in (*self._files, *overrides):
+            require_shallow(os.path.relpath(file), self._env_files.text_of(file))
+        self._are_files_shallow = True
 
     def _implied_files(self) -> list[str]:
         """Return the files that Compose reads without -f."""
@@ -365,7 +375,7 @@ class Checkout:
         files = [file.resolve() for file in self._files]
         for position, file in enumerate(files):  # the list grows
             with contextlib.suppress(Refused):  # Compose has accepted the file, so this must not fail a command
-                document = _parse_yaml(self._env_files.text_of(file))
+                document = parse_yaml(self._env_files.text_of(file))
                 is_included = position >= len(self._files)
                 if is_included:
                     yield from lost_keys(written, os.path.relpath(file, self.folder), document)
@@ -382,7 +392,7 @@ class Checkout:
             return
         if self._is_set_unasked(NAME_VARIABLE):
             raise Refused("COMPOSE_PROJECT_NAME may be meant for development: name the project on the hosts with -p")
-        if not any("name" in _parse_yaml(each.read_bytes()) for each in self._files):
+        if not any("name" in parse_yaml(each.read_bytes()) for each in self._files):
             raise Refused("a project with hosts needs a fixed name: add `name:` to the Compose file, or give -p")
 
     def _unasked_files(self) -> Iterator[str]:
@@ -432,15 +442,6 @@ def _included_paths(entries: Sequence[str | Document], folder: Path) -> Iterator
 def _default_file() -> list[Path]:
     candidates = (folder / name for folder in (Path.cwd(), *Path.cwd().parents) for name in _FILES)
     return [each for each in candidates if each.is_file()][:1]
-
-
-def _parse_yaml(content: str | bytes) -> Document:
-    """Read YAML with every value as text, since Compose and PyYAML differ on what is a number."""
-    try:
-        parts = yaml.load_all(content, getattr(yaml, "CBaseLoader", yaml.BaseLoader))
-        return {key: value for part in parts if part for key, value in part.items()}
-    except yaml.YAMLError:
-        raise Refused("cannot find `name:` in the Compose file: name the project with -p") from None
 
 
 def _override_file(services: Mapping[str, str]) -> str:

@@ -41,5 +41,5 @@ def _folder(environ: Mapping[str, str]) -> Path:
 def _config(environ: Mapping[str, str]) -> Document:
     try:
         return dict(json.loads((_folder(environ) / _FILE).read_bytes()))
-    except (OSError, ValueError):  # the client goes on without it too
+    except (OSError, ValueError, TypeError, RecursionError):  # the client goes on without it too
         return {}

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import re
-import tomllib
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from rosterd.system.files import MIB, decoded, read_regular, unreadable
+from rosterd.system.files import MIB, decoded, parse_toml, read_regular, unreadable
 
 _NOT_UTF8: Final = (r"[\0\ufffd]", "is not UTF-8: save it as UTF-8")
 _NAME: Final = r"(?i:[\w.-]*(token|key|secret|password))|[A-Z]+(_[A-Z0-9]+)+"
@@ -47,8 +46,8 @@ def read_options(path: Path) -> dict[str, str]:
     """Raises `HookFailed`, which never quotes the file."""
     problem = HookFailed(f'acme.dns_options_file {path}: is not TOML with lines such as auth_username = "name"')
     try:
-        options = tomllib.loads(_read("acme.dns_options_file", path))
-    except (ValueError, RecursionError):
+        options = parse_toml(_read("acme.dns_options_file", path))
+    except ValueError:
         raise problem from None
     if not all(type(each) in {str, int} for each in options.values()):
         raise problem
