@@ -22,6 +22,7 @@ from rosterd.api.wording import BALANCER_TITLES, UNKNOWN, Json, Mood, ServerLine
 from rosterd.cli.names import shortened
 from rosterd.escaping import escaped
 from rosterd_node.shared import advice
+from rosterd_node.shared.check_line import monitoring_line
 
 if TYPE_CHECKING:
     from rosterd.api import schema
@@ -129,7 +130,7 @@ def print_check(answer: schema.Status) -> None:
     verdict = verdict_of(answer)
     word = verdict["severity"].upper()
     found = [f"{each['kind']}: {each['text']}" for each in verdict["problems"] if each["listed"]]
-    _print_line(f"{word}: {'; '.join([plain(verdict_line(answer)), *found[:MAX_CHECK_PROBLEMS]])}")
+    _print_line(monitoring_line(word, "; ".join([plain(verdict_line(answer)), *found[:MAX_CHECK_PROBLEMS]])))
 
 
 def verdict_line(status: schema.Status) -> Line:

@@ -52,6 +52,18 @@ def test_check_from_the_problems_is_the_line_that_the_balancer_would_print(world
     assert found == (severity_of(answer), printed.getvalue().strip())
 
 
+def test_bar_in_a_text_never_reaches_the_line_of_a_check(world):
+    """Nagios would take the rest for performance data."""
+    answer = {**status_with(), "quarantined": [{"name": "a|b", "address": None, "reason": "tag port '8|0' is wrong"}]}
+    world.web1.programs[AS_JSON] = lambda _container: (0, json.dumps(verdict_of(answer)), "")
+    with redirect_stdout(StringIO()) as printed:
+        print_check(answer)
+        status.print_failed_check(OSError("no file 8|0"))
+    for line in (check(world)[1], *printed.getvalue().splitlines()):
+        assert "|" not in line
+        assert r"8\u007c0" in line
+
+
 def test_name_and_any_host_give_the_verdict_of_the_projects_folder(world):
     def agreed_exit_code():
         assert check(world, "shop", "web1") == check(world, "shop", "web2") == check(world)

@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rosterd_node.shared.check_line import monitoring_line
+
 if TYPE_CHECKING:
     from rosterd.api import schema
 
@@ -80,7 +82,7 @@ def format_check(text: str, balancer_code: int, found: Findings) -> tuple[str, i
 
 
 def check_line(exit_code: int, text: str) -> str:
-    return f"{_WORDS.get(exit_code, 'UNKNOWN')}: {' '.join(text.split())}"
+    return monitoring_line(_WORDS.get(exit_code, "UNKNOWN"), text)
 
 
 def headline(balancer_headline: str, found: Findings) -> str:
