@@ -73,6 +73,7 @@ nav:
       - Access: docs/reference/access.md
       - Hosts: docs/reference/hosts.md
       - Templates: docs/reference/templates.md
+      - Applying an edit: docs/reference/apply.md
       - What check finds: docs/reference/findings.md
       - Monitoring: docs/reference/monitoring.md
       - Prometheus and Grafana: docs/monitoring/README.md

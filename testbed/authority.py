@@ -78,9 +78,9 @@ class Issued:
         """Issue a certificate for a host name, and `also` for others, valid for these days from now."""
         return _issued(name, x509.SubjectAlternativeName(map(x509.DNSName, (name, *also))), self, days, key)
 
-    def issue_authority(self, name: str) -> Issued:
+    def issue_authority(self, name: str, days: tuple[float, float] = (-1, 30)) -> Issued:
         """Issue a certificate that may issue others."""
-        return _issued(name, x509.BasicConstraints(ca=True, path_length=None), self)
+        return _issued(name, x509.BasicConstraints(ca=True, path_length=None), self, days)
 
     def save_as_certbot(self, home: Path, name: str) -> None:
         """Write the next version into `archive/NAME`, and point the links of `live/NAME` to it, one by one."""

@@ -1,6 +1,5 @@
-"""`rosterd apply` on a balancer that serves. tests/examples/test_ansible_edits.py has the usual mistakes."""
+"""`rosterd apply` on a balancer that serves. test_apply_verdicts.py has the usual mistakes."""
 
-import json
 import os
 import signal
 import subprocess
@@ -10,10 +9,9 @@ import pytest
 
 from rosterd.system.files import directory_locked
 from testbed.balancer import PROGRAM
-from tests.support.applying import GOOD_CHECK, TEMPLATE, WRONG_CHECK, edited
+from tests.support.applying import GOOD_CHECK, TEMPLATE, WRONG_CHECK, apply, edited
 from tests.support.own_file import backend
 
-REFUSED = 16
 SETTINGS = "rosterd.toml"
 
 
@@ -21,13 +19,6 @@ SETTINGS = "rosterd.toml"
 def site(tmp_path):
     with edited(tmp_path) as made:
         yield made
-
-
-def apply(site, *options):
-    done = site.balancer.daemon.command("apply", str(site.public), "--private", str(site.private), "--json", *options)
-    outcome = json.loads(done.stdout)
-    assert done.returncode == (REFUSED if outcome["error"] else 0), done.stderr
-    return outcome
 
 
 def append(file, text):
@@ -57,7 +48,7 @@ def test_restore_brings_back_contents_rights_and_links(site, tmp_path):
     assert ((site.etc / "key").stat().st_gid, (site.etc / "linked.lst").is_symlink()) == (456, True)
 
     assert apply(site, "--allow-down", "nodes")["changes"] == [TEMPLATE, "key", "linked.lst", "lists/new.lst"]
-    assert site.installed()["key"] == (b"new secret", 0o100640)
+    assert site.installed()["key"] == (b"new secret", 0o100600)
     assert site.installed()["unrelated"] == before["unrelated"]
     assert (tmp_path / "elsewhere").read_text() == "192.0.2.1\n"
     assert not apply(site)["changed"]

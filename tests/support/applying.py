@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 from collections.abc import Iterator
@@ -11,9 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from testbed.balancer import Balancer
+from testbed.balancer import Balancer, Json
 from tests.support.own_file import HEAD, backend
 
+REFUSED = 16
 TEMPLATE = "haproxy.cfg.j2"
 GOOD_CHECK, WRONG_CHECK = "http-check expect status 200", "http-check expect status 204"
 BACKEND = backend("nodes", "option httpchk GET /check", GOOD_CHECK, options="check inter 1s")
@@ -27,6 +29,17 @@ class Edited:
     etc: Path
     public: Path
     private: Path
+
+    @property
+    def store(self) -> Path:
+        return self.etc.with_name(".etc.apply")
+
+    def load_directly(self) -> None:
+        """Have HAProxy run the operator's files in a new worker, without `apply`."""
+        shutil.copytree(self.public, self.etc, dirs_exist_ok=True)
+        done = self.balancer.daemon.command("reload")
+        assert done.returncode == 0, done.stderr
+        self.balancer.wait_converged()
 
     def installed(self) -> dict[str, tuple[bytes, int]]:
         """Return the content and the mode of each file."""
@@ -42,6 +55,15 @@ class Edited:
         """Refuse the clients in a list of the balancer's folder."""
         rule = f"    http-request deny if {{ src -f {self.etc / name} }}\n"
         self.replace(TEMPLATE, "    default_backend", f"{rule}    default_backend")
+
+
+def apply(site: Edited, *options: str) -> Json:
+    """Apply both folders, and return the JSON."""
+    done = site.balancer.daemon.command("apply", str(site.public), "--private", str(site.private), "--json", *options)
+    assert done.stdout, done.stderr
+    outcome: Json = json.loads(done.stdout)
+    assert done.returncode == (REFUSED if outcome["error"] else 0), done.stderr
+    return outcome
 
 
 @contextmanager

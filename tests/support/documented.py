@@ -303,6 +303,9 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
         "rm -r /etc/rosterd /etc/rosterd-node /var/lib/rosterd /var/lib/rosterd-node",
         "PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx uninstall rosterd",
     ),
+    "tests/scenarios/test_apply_verdicts.py does the same with a folder of its own": (
+        "sudo rosterd apply ./rosterd --private ./keys --expect https://example.com/health",
+    ),
     "tests/machines/test_ansible.py and test_first_boot.py do the same on booted machines": (
         "ansible-playbook site.yml",
         "ansible-playbook site.yml -e rosterd_skip_balancers=lb1",

@@ -76,6 +76,17 @@ def read_public_part(content: bytes) -> Certificate | None:
         return None
 
 
+def own_expiry(content: bytes) -> float | None:
+    """Return when a file's first certificate expires. None for a list of authorities, which may have expired ones."""
+    try:
+        first = _certificates_in(_blocks(content))[0]
+        if b"PRIVATE KEY-----" not in content and _is_authority(first):
+            return None
+    except (BadCertificate, IndexError, *_DAMAGED, x509.UnsupportedGeneralNameType):
+        return None
+    return first.not_valid_after_utc.timestamp()
+
+
 def _checked(certificates: list[x509.Certificate], key_der: bytes | None) -> Certificate:
     first = certificates[0]
     if key_der is None:

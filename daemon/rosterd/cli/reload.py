@@ -6,11 +6,11 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 import click
 
-from rosterd.cli.queries import ask_status, signal_daemon
+from rosterd.cli.queries import ask_daemon, signal_daemon
 from rosterd.errors import DaemonTooOld, DaemonUnreachable, ReloadFailed, RosterdError
 from rosterd.escaping import escaped
 from rosterd.system.signals import RELOAD, RELOAD_FROM_FILES, RELOAD_IF_CHANGED
@@ -20,9 +20,10 @@ if TYPE_CHECKING:
     from rosterd.api import schema
 
 POLL_EVERY_S: Final = 0.1
+STATUS: Final = "/v1/status?limit=1"
 
 FROM_FILES_SINCE: Final = (0, 13)
-"""The signal would end an older daemon, which may still run after an upgrade of the package."""
+"""The signal would end an older daemon, which may still run after an upgrade. That also lacks `/v1/reloads`."""
 
 
 def reload(settings_file: Path | None, within_s: float, *, if_changed: bool, from_files: bool) -> int:
@@ -33,35 +34,36 @@ def reload(settings_file: Path | None, within_s: float, *, if_changed: bool, fro
         DaemonUnreachable: the daemon does not respond, may not be signalled, or has restarted meanwhile.
         DaemonTooOld: the signal would end it.
     """
-    ask = partial(ask_status, settings_file, limit="1")
+    ask = partial(ask_daemon, settings_file)
     status = request_reload(ask, within_s, if_changed=if_changed, from_files=from_files)
     return _show_outcome(status)
 
 
 def request_reload(
-    ask: Callable[[], schema.Status], within_s: float, *, if_changed: bool, from_files: bool = False
+    ask: Callable[[str], object], within_s: float, *, if_changed: bool, from_files: bool = False
 ) -> schema.Status:
-    """Signal the daemon whose status `ask` returns, and return the status with the outcome.
+    """Signal the daemon whose response to a path `ask` returns, and return the status with the outcome.
 
     Raises what `reload` does, and `RosterdError` if the reload still waits.
     """
-    before = ask()
+    before = cast("schema.Status", ask(STATUS))
+    is_old = tuple(map(int, before["version"].split(".")[:2])) < FROM_FILES_SINCE
     if "requested_reloads" not in before:
         raise DaemonTooOld(f"the running daemon, version {before['version']}, cannot reload on request: restart it")
-    if from_files and tuple(map(int, before["version"].split(".")[:2])) < FROM_FILES_SINCE:
+    if from_files and is_old:
         raise DaemonTooOld(f"the running daemon, version {before['version']}, lacks --from-files: restart it")
     plain = RELOAD_IF_CHANGED if if_changed else RELOAD
     signal_daemon(before["pid"], RELOAD_FROM_FILES if from_files else plain)
     give_up_at = time.monotonic() + within_s
     while True:
-        status = ask()
-        requests = status["requested_reloads"]
-        if status["pid"] != before["pid"]:
+        progress = cast("schema.Reloads", ask(STATUS if is_old else "/v1/reloads"))
+        requests = progress["requested_reloads"]
+        if progress["pid"] != before["pid"]:
             raise DaemonUnreachable("the daemon has restarted meanwhile: run this again")
         if requests["answered"] > before["requested_reloads"]["received"]:
             if requests["outcome"] == "failed":
                 raise ReloadFailed("\n".join(map(escaped, requests["error"].splitlines())))
-            return status
+            return cast("schema.Status", ask(STATUS))
         if time.monotonic() >= give_up_at:
             cause = escaped(requests["obstacle"] or "the daemon is busy")
             raise RosterdError(f"not reloaded within {within_s:g} s: {cause}; the reload stays pending")

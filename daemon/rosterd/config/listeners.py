@@ -138,14 +138,15 @@ def _binds_in(text: str) -> Iterator[Bind | None]:
     no_lines: tuple[ConfigLine, ...] = ()
     for number, section, inherited in with_inherited(text, no_lines, _with_lines):
         if section.head.keyword in ("frontend", "listen"):
-            yield from _binds_of(Proxy(section.head, _with_lines(inherited, section, number)))
+            yield from binds_of(Proxy(section.head, _with_lines(inherited, section, number)))
 
 
 def _with_lines(inherited: tuple[ConfigLine, ...], section: SectionText, first: int) -> tuple[ConfigLine, ...]:
     return (*inherited, *section.lines(first))
 
 
-def _binds_of(proxy: Proxy) -> Iterator[Bind | None]:
+def binds_of(proxy: Proxy) -> Iterator[Bind | None]:
+    """Yield each TCP address of a section, or None for one that is unknown."""
     rules = (*proxy.all("use_backend"), *proxy.all("default_backend")[-1:])
     backends = frozenset(name for rule in rules for name in rule.words[1:2])
     if proxy.head.has_servers:

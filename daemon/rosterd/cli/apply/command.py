@@ -1,49 +1,51 @@
-"""The sequence of `rosterd apply`, and its output."""
+"""The sequence of `rosterd apply`."""
 
 from __future__ import annotations
 
-import json
 import os
 import pwd
 import signal
+import time
 from collections.abc import Collection, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-import click
 import psutil
 
-from rosterd.cli.apply import checked_port, edit
-from rosterd.cli.apply.live import Daemon, HAProxy, Worker
-from rosterd.cli.apply.trial import Trial, Tried
+from rosterd.cli.apply import checked_port, edit, mistakes, record
+from rosterd.cli.apply.expected import Url
+from rosterd.cli.apply.live import Daemon, HAProxy
+from rosterd.cli.apply.live_edit import LiveEdit, NotRestored, on_stop_signals
+from rosterd.cli.apply.output import Outcome, in_words, refuse, warn
+from rosterd.cli.apply.store import Store
+from rosterd.cli.apply.trial import Trial, Tried, installed_text
+from rosterd.cli.cluster import invoking_user
+from rosterd.config.editing.applied import read_applied, write_applied
 from rosterd.errors import DaemonUnreachable, EditRefused, RosterdError
+from rosterd.model.member import Applied
 from rosterd.system.files import directory_locked
-from rosterd_node.shared import advice
-
-if TYPE_CHECKING:
-    from rosterd.api import schema
+from rosterd.system.keepalived import checked_endpoint
 
 USER_OF_UNIT: Final = "rosterd"
-_STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-
-RECOVERS_WITHIN_S: Final = 30.0
+_KILLED: Final = "an earlier run has ended before its verdict"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
-    """The options of the command; `may_go_down` are names of backends."""
+    """The options of the command; `allowed` are the names of `--allow-down`."""
 
     settings_file: Path
     public: Path
     private: Path | None
-    may_go_down: Collection[str]
+    allowed: Collection[str]
+    urls: Sequence[Url]
+    accepted: tuple[str, ...]
     within_s: float
     is_dry_run: bool
     shows_diff: bool
     as_json: bool
-    accepted: tuple[str, ...] = ()
 
     @property
     def folder(self) -> Path:
@@ -52,143 +54,147 @@ class Request:
 
 def apply(request: Request) -> int:
     """Validate the edit, install it, and print what has changed. An error is raised, also after its JSON."""
-    changes: list[edit.Change] = []
+    outcome = Outcome(request.folder, request.is_dry_run)
     try:
         if os.geteuid() != 0:
             raise EditRefused("this changes files of the machine: run it as root")
-        with directory_locked(request.folder):
-            daemon = Daemon(request.settings_file)
-            user = _user_of(daemon)
-            changes = edit.changes_of(edit.read_edit(request.public, request.private, user.pw_gid), request.folder)
-            tried = _validate_and_install(request, changes, daemon, user)
-    except (RosterdError, OSError) as error:
-        message = _in_words(error)
-        _print_outcome(request, changes, None, message)
-        raise EditRefused(message) from None
-    _print_outcome(request, changes, tried, None)
+        with nullcontext() if request.is_dry_run else directory_locked(request.folder):
+            _Run(request, Store(request.folder), Daemon(request.settings_file), outcome).make()
+    except (RosterdError, OSError, KeyboardInterrupt) as error:
+        outcome.error = in_words(error)
+    outcome.show(with_diff=request.shows_diff, as_json=request.as_json)
+    if outcome.error is not None:
+        raise EditRefused(outcome.error)
     return 0
+
+
+@dataclass(frozen=True, slots=True)
+class _Run:
+    request: Request
+    store: Store
+    daemon: Daemon
+    outcome: Outcome
+
+    def make(self) -> None:
+        request, folder = self.request, self.request.folder
+        self.store.create()
+        self._settle_earlier_runs()
+        user = _user_of(self.daemon)
+        files = edit.read_edit(request.public, request.private)
+        is_whole = Path(request.settings_file.name) in files.files
+        successor = record.successor_of(self.store.read_record(), files, folder) if is_whole else None
+        changes = [*edit.changes_of(files, folder, user.pw_gid), *(successor.deletions if successor else ())]
+        self.outcome.changes = changes
+        keepalived = checked_port.configuration()
+        tried = self._try(changes, user, keepalived)
+        if changes:
+            self._install(changes, tried, keepalived)
+        if successor:
+            self._record(successor, files)
+
+    def _settle_earlier_runs(self) -> None:
+        if not self.request.is_dry_run:
+            self.store.prune()
+            self._take_back_killed_run()
+        elif self.store.has_unjudged:
+            warn("the files may be those of another run, which has no verdict yet or was killed")
+
+    def _take_back_killed_run(self) -> None:
+        """Raise `EditRefused` after that: the operator may think that the killed run's edit is installed."""
+        if (killed := self.store.read_unjudged()) is None:
+            return
+        folder = self.request.folder
+        if killed.touched:
+            place = self.store.keep(killed.changes)
+            self.store.end()
+            warn(f"{_KILLED}, and {killed.touched[0]} has changed since, so its files stay; {place} has the old ones")
+            return
+        on_stop_signals(signal.SIG_IGN)
+        haproxy = HAProxy(killed.runtime_socket)
+        if haproxy.runs():
+            before = haproxy.worker()._replace(backends=killed.before, turned_away={})
+            done = LiveEdit(folder, killed.changes, self.daemon, haproxy, before, self.request.within_s).undo(_KILLED)
+        else:
+            _restore(killed.changes, folder)
+            done = f"{_KILLED}\nthe previous files are restored"
+        self.store.end()
+        raise EditRefused(f"{done}\nthis run has installed nothing: repeat it")
+
+    def _try(self, changes: Sequence[edit.Change], user: pwd.struct_passwd, keepalived: str) -> Tried:
+        request = self.request
+        trial = Trial(request.settings_file, changes, user, keepalived, request.accepted, request.is_dry_run)
+        with self.store.place_for_copy() as copy:
+            tried = trial.run(copy)
+        self.outcome.matches = tried.matches
+        self.outcome.servers = tried.servers
+        return tried
+
+    def _install(self, changes: Sequence[edit.Change], tried: Tried, keepalived: str) -> None:
+        request, folder = self.request, self.request.folder
+        haproxy = HAProxy(Path(tried.runtime_socket))
+        before = haproxy.worker() if haproxy.runs() else None
+        old = mistakes.routes_in(installed_text(Path(tried.config_file)), Path(tried.config_file))
+        if before:
+            found = mistakes.of_maps(old, tried.routes, before.backends)
+            followed = checked_endpoint(keepalived) if tried.moved_check else None
+            found |= mistakes.of_ports(old, tried.routes, before.visited, followed)
+            refuse(found | mistakes.of_certificates(changes), request.allowed)
+        if request.is_dry_run:
+            return
+        on_stop_signals(signal.default_int_handler)
+        self.store.begin(changes, haproxy.runtime_socket, before.backends if before else {})
+        try:
+            with checked_port.moving_to(tried.moved_check, keepalived):
+                if before:
+                    live = LiveEdit(folder, changes, self.daemon, haproxy, before, request.within_s)
+                    live.make(tried, old, request.urls, request.allowed)
+                else:
+                    _install_unserved(changes, folder, request.urls)
+                self._keep_deleted(changes)
+        except NotRestored:
+            raise
+        except (EditRefused, KeyboardInterrupt):
+            self.store.end()
+            raise
+        self.store.end()
+
+    def _keep_deleted(self, changes: Sequence[edit.Change]) -> None:
+        if deleted := [each for each in changes if each.new is None]:
+            self.outcome.kept_in = self.store.keep(deleted)
+
+    def _record(self, successor: record.Successor, files: edit.Edit) -> None:
+        folder = self.request.folder
+        for name, why in successor.staying.items():
+            warn(f"{folder / name} stays, although the edit no longer has it: {why}")
+        if self.request.is_dry_run:
+            return
+        self.store.write_record(successor.record)
+        digest = record.public_digest(files, folder)
+        last = read_applied(folder)
+        if self.outcome.changes or last is None or last.digest != digest:
+            write_applied(folder, Applied(digest, int(time.time()), invoking_user()))
+
+
+def _install_unserved(changes: Sequence[edit.Change], folder: Path, urls: Sequence[Url]) -> None:
+    on_stop_signals(signal.SIG_IGN)
+    try:
+        edit.install(changes, folder)
+    except OSError as error:
+        _restore(changes, folder)
+        raise EditRefused(f"{in_words(error)}\nno file was installed") from None
+    if urls:
+        warn("rosterd's HAProxy does not run, so no URL of --expect was tried")
+
+
+def _restore(changes: Sequence[edit.Change], folder: Path) -> None:
+    edit.put_back(changes, folder)
+    edit.remove_added(changes, folder)
 
 
 def _user_of(daemon: Daemon) -> pwd.struct_passwd:
     """Return the user as which the daemon runs, or will."""
     with suppress(DaemonUnreachable, psutil.Error, KeyError):
-        return pwd.getpwuid(psutil.Process(daemon.status()["pid"]).uids().real)
+        return pwd.getpwuid(psutil.Process(daemon.pid()).uids().real)
     with suppress(KeyError):
         return pwd.getpwnam(USER_OF_UNIT)
     return pwd.getpwuid(os.geteuid())
-
-
-def _validate_and_install(
-    request: Request, changes: Sequence[edit.Change], daemon: Daemon, user: pwd.struct_passwd
-) -> Tried:
-    keepalived = checked_port.configuration()
-    tried = Trial(request.settings_file, changes, user, keepalived, request.accepted).run()
-    if request.is_dry_run or not changes:
-        return tried
-    _on_stop_signals(signal.default_int_handler)
-    with checked_port.moving_to(tried.moved_check, keepalived):
-        if (haproxy := HAProxy(Path(tried.runtime_socket))).runs():
-            _LiveEdit(request, changes, daemon, haproxy, haproxy.worker()).make(tried)
-        else:
-            edit.install(changes, request.folder)
-    return tried
-
-
-def _on_stop_signals(handler: signal._HANDLER) -> None:
-    for number in _STOP_SIGNALS:
-        if signal.getsignal(number) is not signal.SIG_IGN:
-            signal.signal(number, handler)
-
-
-@dataclass(frozen=True, slots=True)
-class _LiveEdit:
-    """An edit of a balancer whose HAProxy runs; `before` is that without the edit."""
-
-    request: Request
-    changes: Sequence[edit.Change]
-    daemon: Daemon
-    haproxy: HAProxy
-    before: Worker
-
-    def make(self, tried: Tried) -> None:
-        """Install the files, and restore the previous ones unless all that served still does."""
-        exempt = set(tried.optional_services)
-        try:
-            edit.install(self.changes, self.request.folder)
-            status = self.daemon.load_files(self.request.within_s)
-            exempt.update(_needing_no_server(status))
-            self._require_service(status, {*exempt, *self.request.may_go_down})
-        except (RosterdError, OSError, KeyboardInterrupt) as error:
-            _on_stop_signals(signal.SIG_IGN)
-            raise EditRefused(f"{_in_words(error)}\n{self._undo(exempt)}") from None
-        if keys := status["awaits_restart"]:
-            _warn(f"the edit of {', '.join(keys)} applies only when the daemon restarts")
-
-    def _require_service(self, status: schema.Status, exempt: Collection[str]) -> None:
-        verdict = self.haproxy.verdict(self.before, status["haproxy"]["pid"], exempt, self.request.within_s)
-        if verdict.down:
-            self.haproxy.revive(self.before, verdict)
-            lines = [f"{name} served before the edit, and now {why}" for name, why in verdict.down.items()]
-            options = " ".join(f"--allow-down {name}" for name in verdict.down)
-            raise EditRefused("\n".join([*lines, f"correct the edit, or add {options} if you mean it"]))
-        for name in sorted(verdict.unproven):
-            _warn(f"no health check of {name} has had a result within {self.request.within_s:g} s: raise --timeout")
-
-    def _undo(self, exempt: Collection[str]) -> str:
-        """Restore the previous files, and return a sentence on how that went."""
-        within_s = min(self.request.within_s, RECOVERS_WITHIN_S)
-        try:
-            self._restore_files(within_s)
-        except OSError as error:
-            return f"the previous files could NOT be restored ({_in_words(error)}): correct them by hand"
-        try:
-            status = self.daemon.load_files(within_s)
-            # The same edit would pass if it came again while the servers are still down.
-            down = self.haproxy.verdict(self.before, status["haproxy"]["pid"], exempt, within_s).down
-        except RosterdError as error:
-            return f"the previous files are restored, but not loaded: {error}"
-        if down:
-            return f"the previous files are restored, but {', '.join(down)} does not serve: see `{advice.STATUS}`"
-        return "the previous files are restored, and HAProxy serves with them"
-
-    def _restore_files(self, within_s: float) -> None:
-        edit.put_back(self.changes, self.request.folder)
-        if any(change.old is None for change in self.changes):
-            # Until this reload, HAProxy's configuration may name the added files, and a restart would need them.
-            with suppress(RosterdError):
-                self.daemon.load_files(within_s)
-            edit.remove_added(self.changes, self.request.folder)
-
-
-def _needing_no_server(status: schema.Status) -> list[str]:
-    """Return the services that the settings alone do not show to be so: declared ones, and those closed by command."""
-    return [each["name"] for each in status["services"] if each["maintenance"] or not each["min_servers"]]
-
-
-def _in_words(error: BaseException) -> str:
-    match error:
-        case KeyboardInterrupt():
-            return "interrupted"
-        case BlockingIOError():
-            return "another `rosterd apply` is running: wait for its end"
-        case OSError(filename=str(file)):
-            return f"{file}: {error.strerror}"
-    return str(error)
-
-
-def _warn(text: str) -> None:
-    click.echo(f"rosterd: warning: {text}", err=True)
-
-
-def _print_outcome(request: Request, changes: Sequence[edit.Change], tried: Tried | None, error: str | None) -> None:
-    diff = [line for change in changes for line in edit.diff_of(change, request.folder)] if request.shows_diff else []
-    names = [] if error else sorted(str(change.name) for change in changes)
-    if request.as_json:
-        outcome = {"changed": bool(names), "changes": names, "diff": diff, "error": error}
-        click.echo(json.dumps({**outcome, "matches": tried.matches if tried else {}}, indent=2))
-        return
-    for line in diff:
-        click.echo(line)
-    if not error:
-        verb = "valid, and not installed" if request.is_dry_run else "installed"
-        click.echo(f"{verb}: {', '.join(names)}" if names else f"{request.folder} has these files already")

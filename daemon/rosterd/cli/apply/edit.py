@@ -1,13 +1,19 @@
-"""The files of an edit: reads them, compares them with a folder, puts them in place, and takes them back."""
+"""The files of an edit: reads them, compares them with a folder, puts them in place, and takes them back.
+
+| the folder has | the file gets |
+|---|---|
+| nothing | 0644; 0640 for root and the daemon's group if it comes from `--private`, or if its source hides it |
+| a file | its rights, unless `--private` has to hide it |
+| a link | the rights of the target, which must not show more in the folder than they did there |
+"""
 
 from __future__ import annotations
 
-import difflib
-import os
 import stat
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
@@ -24,92 +30,148 @@ MAX_FILE_BYTES: Final = 1024 * MIB
 class File:
     content: bytes
     rights: Rights
+    is_private: bool = field(default=False, compare=False)
+    """True if its mode or one of its folders hides it from other users."""
 
     @property
-    def is_public(self) -> bool:
-        return bool(self.rights.mode & stat.S_IROTH)
+    def digest(self) -> str:
+        return sha256(self.content).hexdigest()
 
 
 @dataclass(frozen=True, slots=True)
 class Link:
     target: Path
+    file: File | None
+    """None if the target is missing."""
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """`name` is relative to the folder. `old` is None for a file that the edit adds."""
+    """`name` is relative to the folder. `old` is None for a file that the edit adds, `new` for one that it deletes."""
 
     name: Path
     old: File | Link | None
-    new: File
+    new: File | None
+
+    @property
+    def old_file(self) -> File | None:
+        return self.old.file if isinstance(self.old, Link) else self.old
 
 
-def read_edit(public: Path, private: Path | None, group: int) -> dict[Path, File]:
-    """Return the files of both folders by their relative names. Only root and `group` may read the private ones."""
-    files = _files_in(public, Rights(PUBLIC_MODE))
-    secrets = _files_in(private, Rights(PRIVATE_MODE, (0, group))) if private else {}
+@dataclass(frozen=True, slots=True)
+class Edit:
+    """The operator's files and subfolders, by their relative names. `secrets` are the names from `--private`."""
+
+    files: Mapping[Path, File]
+    subfolders: frozenset[Path]
+    secrets: frozenset[Path]
+    has_private_folder: bool
+
+
+def read_edit(public: Path, private: Path | None) -> Edit:
+    files, subfolders = _read_folder(public)
+    secrets, further = _read_folder(private) if private else ({}, frozenset[Path]())
     if both := files.keys() & secrets.keys():
         raise EditRefused(f"{min(both)} is both among the public and the private files: remove one of the two")
-    return files | secrets
+    return Edit(files | secrets, subfolders | further, frozenset(secrets), has_private_folder=private is not None)
 
 
-def _files_in(folder: Path, rights: Rights) -> dict[Path, File]:
-    return {path.relative_to(folder): File(read_regular(path, MAX_FILE_BYTES), rights) for path in _walk(folder)}
+def _read_folder(folder: Path) -> tuple[dict[Path, File], frozenset[Path]]:
+    names = [path.relative_to(folder) for path in _walk(folder)]
+    subfolders = frozenset(name for name in names if (folder / name).is_dir())
+    return {name: _read(folder, name) for name in names if name not in subfolders}, subfolders
 
 
 def _walk(folder: Path) -> Iterator[Path]:
-    """Yield the files below a folder. Unlike `rglob`, this follows links, and raises for a folder it cannot list."""
+    """Yield all that is below a folder. Unlike `rglob`, this follows links, and raises for a folder it cannot list."""
     for path in sorted(folder.iterdir()):
-        yield from _walk(path) if path.is_dir() else (path,)
+        yield path
+        if path.is_dir():
+            yield from _walk(path)
 
 
-def changes_of(files: Mapping[Path, File], folder: Path) -> list[Change]:
-    """Return the files that the folder lacks, or has with another content or other rights."""
+def _read(folder: Path, name: Path) -> File:
+    path = folder / name
+    try:
+        content = read_regular(path, MAX_FILE_BYTES)
+    except OSError as error:
+        raise OSError(error.errno, error.strerror, str(path)) from None
+    rights = rights_of(path, Rights(PUBLIC_MODE))
+    return File(content, rights, not rights.mode & stat.S_IROTH or _lies_hidden(path, folder))
+
+
+def _lies_hidden(path: Path, folder: Path) -> bool:
+    """The folder itself and those above it do not count: a temporary folder is closed, whatever it holds."""
+    top = folder.resolve()
+    own = (each for each in path.resolve().parents if not top.is_relative_to(each))
+    return any(not each.stat().st_mode & stat.S_IXOTH for each in own if each.exists())
+
+
+def present(folder: Path, name: Path) -> File | Link | None:
+    """Return what the folder has under this name."""
+    path = folder / name
+    file = _read(folder, name) if path.exists() else None
+    return Link(path.readlink(), file) if path.is_symlink() else file
+
+
+def changes_of(edit: Edit, folder: Path, group: int) -> list[Change]:
+    """Return the files that the folder lacks, that have another content, or that become private for `group`."""
     changes = []
-    for name, file in files.items():
+    for name, source in edit.files.items():
         _require_own_folders(name, folder)
-        old = _present(folder / name)
-        owner = file.rights.owner or (old.rights.owner if isinstance(old, File) else None)
-        new = File(file.content, Rights(file.rights.mode, owner))
-        if new != old:
-            changes.append(Change(name, old, new))
+        old = present(folder, name)
+        file = old.file if isinstance(old, Link) else old
+        is_secret = name in edit.secrets
+        is_open = file is not None and bool(file.rights.mode & stat.S_IROTH)
+        if file and file.content == source.content and not (is_secret and is_open):
+            continue
+        if file is None:
+            must_hide = is_secret or source.is_private
+        else:
+            must_hide = is_open and (is_secret or (isinstance(old, Link) and file.is_private))
+        rights = Rights(PRIVATE_MODE, (0, group)) if must_hide else file.rights if file else Rights(PUBLIC_MODE)
+        is_private = not rights.mode & stat.S_IROTH or _lies_hidden((folder / name).parent / "file", folder)
+        changes.append(Change(name, old, File(source.content, rights, is_private)))
     return changes
 
 
+def link_above(name: Path, folder: Path) -> Path | None:
+    """Return the subfolder on the way to a file that is a link. Through it, the trial's copy leads to the real file."""
+    return next((folder / parent for parent in name.parents[:-1] if (folder / parent).is_symlink()), None)
+
+
 def _require_own_folders(name: Path, folder: Path) -> None:
-    """Refuse a file behind a link: the trial's copy of the folder would lead to the real file."""
-    for parent in name.parents[:-1]:
-        if (folder / parent).is_symlink():
-            raise EditRefused(f"{folder / parent} is a link: make it a folder, or leave {name} out of the edit")
+    if link := link_above(name, folder):
+        raise EditRefused(f"{link} is a link: make it a folder, or leave {name} out of the edit")
 
 
-def _present(path: Path) -> File | Link | None:
-    if path.is_symlink():
-        return Link(path.readlink())
-    if not path.exists():
-        return None
-    return File(read_regular(path, MAX_FILE_BYTES), rights_of(path, Rights(PUBLIC_MODE)))
-
-
-def install(changes: Iterable[Change], folder: Path) -> None:
-    """Put the new files in place; those that the edit adds come first, since the others may name them."""
+def install(changes: Sequence[Change], folder: Path) -> None:
+    """Put the new files in place. Added files come first and deleted ones go last, since the others may name them."""
     ordered = sorted(changes, key=lambda change: change.old is not None)
-    _replace({folder / change.name: change.new for change in ordered})
+    replace_all({folder / change.name: change.new for change in ordered if change.new is not None})
+    _remove([folder / change.name for change in changes if change.new is None])
 
 
 def put_back(changes: Iterable[Change], folder: Path) -> None:
-    """Restore the files that the edit has replaced."""
-    _replace({folder / change.name: change.old for change in changes if change.old is not None})
+    """Restore the files that the edit has deleted or replaced."""
+    ordered = sorted(changes, key=lambda change: change.new is not None)
+    replace_all({folder / change.name: change.old for change in ordered if change.old is not None})
 
 
 def remove_added(changes: Iterable[Change], folder: Path) -> None:
-    """Remove the files that the edit has added."""
-    for change in changes:
-        if change.old is None:
-            (folder / change.name).unlink(missing_ok=True)
+    """Remove the files that the edit has added, also those that a killed run has not renamed yet."""
+    added = [folder / change.name for change in changes if change.old is None]
+    _remove([*added, *map(place_beside, added)])
 
 
-def _replace(files: Mapping[Path, File | Link]) -> None:
+def _remove(paths: Iterable[Path]) -> None:
+    for path in paths:
+        with suppress(FileNotFoundError):
+            path.unlink()
+            flush(path.parent)
+
+
+def replace_all(files: Mapping[Path, File | Link]) -> None:
     """Write all files before any is renamed, so that the daemon reads them together, and a full disk changes none."""
     try:
         for path, file in files.items():
@@ -129,19 +191,9 @@ def _write_successor(path: Path, file: File | Link) -> None:
         if not parent.exists():
             parent.mkdir()
             parent.chmod(FOLDER_MODE)
+            flush(parent.parent)
     if isinstance(file, Link):
+        place_beside(path).unlink(missing_ok=True)
         place_beside(path).symlink_to(file.target)
     else:
         flush(write_beside(path, file.content, file.rights))
-
-
-def diff_of(change: Change, folder: Path) -> list[str]:
-    """Return the lines of a unified diff. It shows no content that is private, before or after the edit."""
-    path = os.fspath(folder / change.name)
-    versions = (change.old if isinstance(change.old, File) else File(b"", Rights(PUBLIC_MODE)), change.new)
-    if not all(each.is_public for each in versions):
-        return [f"{path} is private, and changes"]
-    if any(b"\0" in each.content for each in versions):
-        return [f"{path} is binary, and changes"]
-    old, new = (each.content.decode(errors="replace").splitlines() for each in versions)
-    return list(difflib.unified_diff(old, new, path, path, lineterm="")) or [f"{path} keeps its lines, and changes"]

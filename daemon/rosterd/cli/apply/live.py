@@ -1,24 +1,25 @@
-"""The running balancer: has its daemon load the files, and waits for HAProxy's health checks."""
+"""The running balancer: has its daemon load the files, and waits for HAProxy's health checks and requests."""
 
 from __future__ import annotations
 
 import asyncio
 import re
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from rosterd.admin.client import ask
 from rosterd.cli.apply import serving
+from rosterd.cli.apply.serving import Worker
+from rosterd.cli.apply.traffic import WATCHED_S, Traffic
 from rosterd.cli.queries import AdminAddress, admin_of
-from rosterd.cli.reload import request_reload
+from rosterd.cli.reload import STATUS, request_reload
 from rosterd.errors import DaemonUnreachable, EditRefused, ProxyError, ProxyGarbled, SettingsError
 from rosterd.escaping import escaped
 from rosterd.proxy.process import listening_process
-from rosterd.proxy.runtime_api.stats import SHOW_TRAFFIC
 from rosterd.proxy.socket import HAProxySocket
 from rosterd_node.shared import advice
 
@@ -39,22 +40,26 @@ class Daemon:
         self._settings_file = settings_file
         self._addresses: dict[AdminAddress, None] = {}
 
-    def status(self) -> schema.Status:
-        """Return the status, from any address that the settings have had. Raises `DaemonUnreachable`."""
+    def pid(self) -> int:
+        """Raises `DaemonUnreachable`."""
+        return int(self._ask(STATUS)["pid"])
+
+    def _ask(self, path: str) -> Mapping[str, Any]:
+        """Return the response, from any address that the settings have had. Raises `DaemonUnreachable`."""
         with suppress(SettingsError):
             self._addresses[admin_of(self._settings_file)] = None
         cause = "its settings are not valid"
         for address in self._addresses:
             try:
-                return cast("schema.Status", ask(address, "/v1/status?limit=1"))
+                return ask(address, path)
             except DaemonUnreachable as error:
                 cause = str(error)
         raise DaemonUnreachable(cause)
 
-    def load_files(self, within_s: float) -> schema.Status:
+    def load_files(self, within_s: float, *, if_changed: bool = True) -> schema.Status:
         """Return the status once HAProxy has all files. Raises a `RosterdError` with the reason why it has not."""
         self._wait_for_start(min(within_s, DAEMON_STARTS_S))
-        status = request_reload(self.status, within_s, if_changed=True)
+        status = request_reload(self._ask, within_s, if_changed=if_changed)
         if error := status["blueprint"]["error"]:
             raise EditRefused(f"the daemon rejects the files: {escaped(error.replace(chr(10), '; '))}")
         return status
@@ -64,7 +69,7 @@ class Daemon:
         give_up_at = time.monotonic() + within_s
         while True:
             try:
-                self.status()
+                self._ask("/healthz")
             except DaemonUnreachable as error:
                 if time.monotonic() > give_up_at:
                     remedy = f"start it, or see `{advice.journal('rosterd')}`"
@@ -74,9 +79,12 @@ class Daemon:
                 return
 
 
-class Worker(NamedTuple):
-    pid: int
-    backends: serving.Backends
+class Stakes(NamedTuple):
+    """What a verdict needs to know of the backends. Without `services`, it goes by the health checks alone."""
+
+    exempt: Collection[str] = ()
+    witnesses: Collection[str] = ()
+    services: Collection[str] | None = None
 
 
 class Verdict(NamedTuple):
@@ -84,7 +92,7 @@ class Verdict(NamedTuple):
 
     down: Mapping[str, str]
     unproven: Collection[str]
-    backends: serving.Backends
+    worker: Worker
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,35 +106,43 @@ class HAProxy:
 
     def worker(self) -> Worker:
         """Return the worker with its servers. Raises `ProxyError`."""
-        response = asyncio.run(HAProxySocket(self.runtime_socket, RESPONSE_S).ask(f"show info;{SHOW_TRAFFIC}"))
-        info, mark, rows = response.partition("# pxname")
+        info, mark, rows = self._ask(f"show info;{serving.SHOW_ALL}").partition("# pxname")
         if not (pid := re.search(r"(?m)^Pid: ([0-9]+)$", info)):
             raise ProxyGarbled("HAProxy's answer to 'show info' has no process id")
-        return Worker(int(pid[1]), serving.backends_in(mark + rows))
+        return serving.worker_in(int(pid[1]), mark + rows)
 
-    def verdict(self, before: Worker, pid: int | None, exempt: Collection[str], within_s: float) -> Verdict:
-        """Wait until each backend that served before has passed a check, or one is down. `pid` is the new worker's."""
+    def verdict(self, before: Worker, pid: int | None, stakes: Stakes, within_s: float) -> Verdict:
+        """Wait until a backend is down, or until checks and requests leave no doubt. `pid` is the new worker's."""
         began_at = time.monotonic()
-        passed = set(exempt)
+        passed = set(stakes.exempt)
+        traffic = None
         while True:
-            waited_s = time.monotonic() - began_at
+            asked_at = time.monotonic()
+            waited_s = asked_at - began_at
             if worker := self._new_worker(before.pid, pid):
-                backends = serving.at_stake(before.backends, worker.backends, passed)
+                if traffic is None and stakes.services is not None:
+                    traffic = Traffic(before, worker, set(stakes.services), {*stakes.exempt, *stakes.witnesses})
+                backends = serving.at_stake(before.backends, worker.backends, passed, stakes.witnesses)
                 passed.update(name for name, servers in backends.items() if any(each.is_proven for each in servers))
                 open_ones = {name: servers for name, servers in backends.items() if name not in passed}
-                if verdict := _verdict_on(open_ones, waited_s, within_s):
+                if verdict := _verdict_on(worker, open_ones, traffic, waited_s, within_s):
                     return verdict
             elif waited_s > within_s:
                 raise EditRefused(f"HAProxy does not respond at {self.runtime_socket}")
-            time.sleep(POLL_S)
+            time.sleep(max(POLL_S, time.monotonic() - asked_at))  # thousands of servers must not keep HAProxy busy
 
-    def revive(self, before: Worker, verdict: Verdict) -> None:
+    def revive(self, before: Worker, now: Worker, backends: Iterable[str]) -> None:
         """Set the servers up that only the edit's check has taken down. Otherwise they would wait for `rise` checks."""
-        socket = HAProxySocket(self.runtime_socket, RESPONSE_S)
         with suppress(ProxyError):
-            for backend in verdict.down:
-                for server in serving.lost_by_check(before.backends[backend], verdict.backends[backend]):
-                    asyncio.run(socket.ask(f"set server {backend}/{server} health up"))
+            for backend in backends:
+                for server in serving.lost_by_check(before.backends.get(backend, ()), now.backends.get(backend, ())):
+                    self._ask(f"set server {backend}/{server} health up")
+
+    def clear_counters(self) -> None:
+        self._ask("clear counters all")
+
+    def _ask(self, command: str) -> str:
+        return asyncio.run(HAProxySocket(self.runtime_socket, RESPONSE_S).ask(command))
 
     def _new_worker(self, old_pid: int, new_pid: int | None) -> Worker | None:
         """Return None for a worker that is replaced, which may still take a connection, or if none responds."""
@@ -137,11 +153,18 @@ class HAProxy:
         return None if worker.pid == old_pid != new_pid else worker
 
 
-def _verdict_on(backends: serving.Backends, waited_s: float, within_s: float) -> Verdict | None:
-    """Return None while checks are awaited."""
-    down = [name for name, servers in backends.items() if serving.is_down(servers, is_early=waited_s < EARLY_S)]
-    if backends and not down:
-        if waited_s < within_s:
-            return None
-        down = [name for name, servers in backends.items() if not any(each.serves for each in servers)]
-    return Verdict({name: serving.why_down(backends[name]) for name in down}, backends.keys() - down, backends)
+def _verdict_on(
+    worker: Worker, backends: serving.Backends, traffic: Traffic | None, waited_s: float, within_s: float
+) -> Verdict | None:
+    """Return None while checks or requests are awaited. `backends` are those that still have to pass a check."""
+    is_watching = waited_s < min(WATCHED_S, within_s)
+    lost = [name for name, servers in backends.items() if serving.is_down(servers, is_early=waited_s < EARLY_S)]
+    if waited_s >= within_s:
+        lost = [name for name, servers in backends.items() if not any(each.serves for each in servers)]
+    down = traffic.undelivered(worker, is_early=is_watching) if traffic else {}
+    down |= {name: f"served before the edit, and now {serving.why_down(backends[name])}" for name in lost}
+    awaits_checks = bool(backends) and waited_s < within_s
+    awaits_requests = is_watching and traffic is not None and traffic.is_in_doubt(worker)
+    if not down and (awaits_checks or awaits_requests):
+        return None
+    return Verdict(down, backends.keys() - down, worker)

@@ -5,14 +5,22 @@ After a reload, a server is up before any check has run. So the verdict goes by 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Final
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
 
 from rosterd.model.running import PROBE_PREFIX, WAIT_SERVER, is_internal_backend
-from rosterd.proxy.runtime_api.stats import FAILURES_BY_NAME, PASSED_NAMES, SHOW_TRAFFIC, stat_rows
+from rosterd.proxy.runtime_api.stats import FAILURES_BY_NAME, PASSED_NAMES, stat_rows
 
-_WHOLE_BACKEND: Final = "BACKEND"
+SHOW_ALL: Final = "show stat -1 7 -1"
+"""The command for the frontends (1), backends (2) and servers (4) of all proxies."""
+
+_FRONTEND: Final = "0"
+_BACKEND: Final = "1"
+_FAILED_CONNECTS: Final = ("econ", "wretr", "wredis")
+_OF_HEALTH: Final = ("status", "check_status", "check_code", "weight", "bck")
+_TEXTS: Final = ("pxname", "svname", "type", "addr", "connect", *_OF_HEALTH, *_FAILED_CONNECTS)
 _ASKS_FOR_NO_REQUESTS: Final = "L7OKC"
 """The result of a 404 with `http-check disable-on-404`."""
 
@@ -28,6 +36,8 @@ class ServerHealth:
     weight: int = 1
     is_backup: bool = False
     address: str = ""
+    connects: int = 0
+    failed_connects: int = 0
 
     @property
     def has_failed(self) -> bool:
@@ -57,27 +67,76 @@ class ServerHealth:
 Backends = Mapping[str, Sequence[ServerHealth]]
 
 
-def backends_in(text: str) -> Backends:
-    """Return the servers of each backend, also of an empty one, from the response to `SHOW_TRAFFIC`."""
+class Worker(NamedTuple):
+    pid: int
+    backends: Backends
+    turned_away: Mapping[str, int]
+    """The requests of each backend that found no server, or that wait for one."""
+    visited: Collection[str]
+    """The frontends that have had a client."""
+
+
+def worker_in(pid: int, text: str) -> Worker:
+    """Return the servers of each backend, also of an empty one, and the counters. `text` responds to `SHOW_ALL`."""
     backends: dict[str, list[ServerHealth]] = {}
-    texts = ("pxname", "svname", "status", "check_status", "check_code", "addr")
-    for backend, name, status, check, code, address, weight, backups in stat_rows(
-        SHOW_TRAFFIC, text, texts=texts, numbers=("weight", "bck")
-    ):
-        servers = backends.setdefault(backend, [])
-        if name not in (_WHOLE_BACKEND, WAIT_SERVER) and not name.startswith(PROBE_PREFIX):
-            result = check.removeprefix("* ")
-            servers.append(ServerHealth(name, status, result, code, int(weight), backups != "0", address))
-    return {name: servers for name, servers in backends.items() if not is_internal_backend(name)}
+    turned_away = Counter[str]()
+    visited = []
+    for values in stat_rows(SHOW_ALL, text, texts=_TEXTS, numbers=("stot",)):
+        row = dict(zip((*_TEXTS, "stot"), values, strict=True))
+        proxy, name = row["pxname"], row["svname"]
+        if is_internal_backend(proxy) or name.startswith(PROBE_PREFIX):
+            continue
+        if row["type"] == _FRONTEND:
+            visited += [proxy] if int(row["stot"]) else []
+        elif row["type"] == _BACKEND:
+            backends.setdefault(proxy, [])
+            turned_away[proxy] += int(row["econ"] or 0)
+        elif name == WAIT_SERVER:
+            turned_away[proxy] += int(row["stot"])
+        else:
+            backends.setdefault(proxy, []).append(_server_in(row))
+    return Worker(pid, backends, turned_away, visited)
 
 
-def at_stake(before: Backends, after: Backends, exempt: Collection[str]) -> Backends:
-    """Return the backends that served before and still exist, each with the servers of which one has to serve."""
-    served = (name for name, servers in before.items() if any(each.serves for each in servers))
-    return {name: _counting(before[name], after[name]) for name in served if name in after and name not in exempt}
+def _server_in(row: Mapping[str, str]) -> ServerHealth:
+    return ServerHealth(
+        name=row["svname"],
+        status=row["status"],
+        check=row["check_status"].removeprefix("* "),
+        code=row["check_code"],
+        weight=int(row["weight"] or 0),
+        is_backup=row["bck"] != "0",
+        address=row["addr"],
+        connects=int(row["connect"] or 0),
+        failed_connects=sum(int(row[column] or 0) for column in _FAILED_CONNECTS),
+    )
 
 
-def _counting(before: Sequence[ServerHealth], after: Sequence[ServerHealth]) -> Sequence[ServerHealth]:
+def at_stake(before: Backends, after: Backends, exempt: Collection[str], witnesses: Collection[str] = ()) -> Backends:
+    """Return the backends that served before and still exist, each with the servers of which one has to serve.
+
+    A new backend has served if one of its addresses has, as after a rename. A witness may be down by design.
+    """
+    served = {name: servers for name, servers in before.items() if any(each.serves for each in servers)}
+    by_address = {each.address: each for servers in served.values() for each in servers if each.serves and each.address}
+    for name, servers in after.items():
+        known = [each for each in servers if name not in before and each.address in by_address]
+        if known and name not in witnesses:
+            served[name] = [replace(by_address[each.address], is_backup=each.is_backup) for each in known]
+    return {name: counting(old, after[name]) for name, old in served.items() if name in after and name not in exempt}
+
+
+def with_stale_checks(before: Backends, after: Backends) -> list[str]:
+    """Return the backends in which a server has moved. Without a reload, it shows the check of its old address."""
+    had = {(name, each.name): each.address for name, servers in before.items() for each in servers}
+    return [
+        name
+        for name, servers in after.items()
+        if any(each.check and had.get((name, each.name), each.address) != each.address for each in servers)
+    ]
+
+
+def counting(before: Sequence[ServerHealth], after: Sequence[ServerHealth]) -> Sequence[ServerHealth]:
     """Leave out the backup servers if they were not needed: such a server may only have an apology."""
     primaries = [each for each in after if not each.is_backup]
     return primaries if primaries and any(each.serves and not each.is_backup for each in before) else after

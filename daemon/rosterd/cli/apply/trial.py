@@ -7,6 +7,7 @@ read files that the daemon cannot.
 
 from __future__ import annotations
 
+import asyncio
 import ctypes
 import json
 import multiprocessing
@@ -14,27 +15,37 @@ import os
 import pwd
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, redirect_stdout, suppress
 from dataclasses import asdict, dataclass
 from multiprocessing.connection import Connection
 from pathlib import Path
-from tempfile import TemporaryDirectory
-from typing import Final
+from typing import TYPE_CHECKING, Final, cast
 
-from rosterd.cli import check
+from rosterd.cli import check, dry_run
 from rosterd.cli.apply import edit
+from rosterd.cli.apply.mistakes import Routes, routes_in
 from rosterd.cli.check_report import Options, Report
+from rosterd.cli.queries import ask_daemon
 from rosterd.cli.setup import shared_address
 from rosterd.cli.setup.swap import needing_servers
 from rosterd.config.editing.files import load_within
 from rosterd.config.rendering.render_child import RenderChild
 from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.review.kinds import Kind
-from rosterd.errors import EditRefused, RosterdError, SettingsError
+from rosterd.errors import DaemonUnreachable, EditRefused, RosterdError, SettingsError
+from rosterd.model import Backend
+from rosterd.model.running import WAIT_SERVER
+from rosterd.model.server import member_of
+from rosterd.policy.away import with_away
+from rosterd.proxy.config_text.health_rules import witness_backends
+from rosterd.proxy.config_text.proxies import proxies_in
 from rosterd.proxy.process import listening_process
 from rosterd.settings import Settings, load
 from rosterd.system.network import read_addresses
+
+if TYPE_CHECKING:
+    from rosterd.api import schema
 
 _CLONE_NEWNS: Final = 0x20000
 _MS_BIND: Final = 0x1000
@@ -53,6 +64,11 @@ class Tried:
     """Where keepalived has to check HAProxy; empty if it can stay."""
     matches: Mapping[str, Mapping[str, str]]
     """The tags by which each service takes members."""
+    config_file: str
+    routes: Routes
+    witnesses: Sequence[str]
+    servers: Mapping[str, Sequence[str]] | None
+    """Those that would `come` and `go`. None unless a dry run has an edit, and the daemon responds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,17 +79,16 @@ class Trial:
     changes: Sequence[edit.Change]
     user: pwd.struct_passwd
     keepalived: str
-    accepted: tuple[str, ...] = ()
+    accepted: tuple[str, ...]
+    lists_servers: bool
 
-    def run(self) -> Tried:
-        """Print the warnings of the check. Raises `EditRefused` with its error."""
-        with TemporaryDirectory(prefix="rosterd-apply-") as place:
-            copy = Path(place, "folder")
-            self._make_edited_copy(copy)
-            answer = json.loads(self._answer_of_child(copy))
+    def run(self, copy: Path) -> Tried:
+        """Print the warnings of the check, for which `copy` is made. Raises `EditRefused` with its error."""
+        self._make_edited_copy(copy)
+        answer = json.loads(self._answer_of_child(copy))
         if "error" in answer:
             raise EditRefused(f"{answer['error']}\nno file was installed")
-        return Tried(**answer)
+        return Tried(**answer | {"routes": Routes(*answer["routes"])})
 
     def _make_edited_copy(self, copy: Path) -> None:
         folder = self.settings_file.parent
@@ -121,15 +136,55 @@ class Trial:
         report = Report(Options(is_for_init=is_for_init, accepted=(needless.id, *self.accepted), good_settings=before))
         with closing(RenderChild()) as child:
             checked = check.collect(loaded, self.settings_file, Renderer(child), report)
-        if report.refusal:
-            raise EditRefused(report.refusal)
+            if report.refusal:
+                raise EditRefused(report.refusal)
+            lists_servers = self.lists_servers and self.changes
+            servers = asyncio.run(self._servers(loaded.proxy.config_file, Renderer(child))) if lists_servers else None
         needed = needing_servers(loaded.services)
         return Tried(
             runtime_socket=str(loaded.proxy.runtime_socket),
             optional_services=[each.name for each in loaded.services if each.name not in needed],
             moved_check=shared_address.moved_check(self.keepalived, checked.revision.listeners, read_addresses()),
             matches={each.name: dict(each.match) for each in loaded.services if each.match},
+            config_file=str(loaded.proxy.config_file),
+            routes=routes_in(checked.text, loaded.proxy.config_file),
+            witnesses=sorted(witness_backends(checked.text)),
+            servers=servers,
         )
+
+    async def _servers(self, config_file: Path, renderer: Renderer) -> Mapping[str, Sequence[str]] | None:
+        """Compare the installed configuration with that of the edit, for the daemon's members."""
+        try:
+            now = await dry_run.present(self.settings_file, None, renderer)
+            members = cast("schema.Members", ask_daemon(self.settings_file, "/v1/members"))
+        except DaemonUnreachable:
+            return None
+        desired = await renderer.desired(now.revision, tuple(_only_matching(now, members)))
+        old, new = _servers_in(installed_text(config_file)), _servers_in(desired.text)
+        return {"come": sorted(new - old), "go": sorted(old - new)}
+
+
+def _only_matching(now: dry_run.Present, members: schema.Members) -> Iterator[Backend]:
+    """Leave out the servers that the edit no longer matches: they stay as a last resort, only until others serve."""
+    tags = {each["name"]: each["tags"] for each in members["members"] if each["status"] == "alive"}
+    kept = {(each["name"], row["name"]) for each in now.status["services"] for row in each["servers"] if row["kept"]}
+    for backend in with_away(now.backends, now.away):
+        service = now.revision.table.by_name[backend.service]
+        names = (name for name in backend.by_name if member_of(name) in tags and (service.name, name) not in kept)
+        unmatched = [name for name in names if service.match and not service.matches(tags[member_of(name)])]
+        yield backend.with_servers({}, unmatched)
+
+
+def installed_text(config_file: Path) -> str:
+    with suppress(FileNotFoundError):
+        return config_file.read_text(encoding="utf-8", errors="surrogateescape")
+    return ""
+
+
+def _servers_in(text: str) -> set[str]:
+    lines = ((each, line) for each in proxies_in(text) for line in (*each.all("server"), *each.all("server-template")))
+    named = ((each.name, "".join(line.words[1:2]), each.address_of(line)) for each, line in lines)
+    return {f"{backend}/{name} {address}" for backend, name, address in named if name != WAIT_SERVER}
 
 
 def _mount_privately(source: Path, target: Path) -> None:
