@@ -121,7 +121,7 @@ def test_database_keeps_its_writer_until_that_fails(tmp_path: Path) -> None:
         with LineClient(balancer.address, site.port) as session, ExitStack() as stack:
             clients = [stack.enter_context(site.requests(partial(write_to, site))) for _ in range(8)]
             second, first = join_database(site, "db2"), join_database(site, "db1")
-            for _ in range(3):
+            for _ in range(10):
                 assert balancer.daemon.command("reload").returncode == 0
             assert session.ask("ADDRESS") == writer.address
         assert [(each.turns, each.failed) for each in clients] == [([writer.address], ())] * len(clients)

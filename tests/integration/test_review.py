@@ -314,6 +314,7 @@ def test_unknown_algorithm_gets_only_haproxys_own_error(check):
 @pytest.mark.parametrize(
     ("options", "finding"), [("", "[reload-empties-table]"), ("non-stick", "[join-empties-table]")]
 )
-def test_table_without_peers_is_a_warning_only_if_a_join_reloads(check, options, finding):
-    result = check(BACKEND="stick-table type ip size 1k\nstick on src", OPTIONS=options)
-    assert finding in result.output
+def test_table_that_cannot_get_peers_is_a_warning_only_if_a_join_reloads(check, options, finding):
+    sticking = "stick-table type ip size 1k\nstick on src"
+    assert finding in check(GLOBAL="unix-bind prefix /var/lib/haproxy", BACKEND=sticking, OPTIONS=options).output
+    assert finding not in check(BACKEND=sticking, OPTIONS=options).output

@@ -36,6 +36,7 @@ OF_SETTINGS = {
 }
 OF_MACHINE = {"port-taken", "port-shared", "stale-mount"}
 STICKING = "stick-table type ip size 1k", "stick on src"
+WITHOUT_OUR_PEERS = "unix-bind prefix /var/lib/haproxy"
 IN_OTHER_FILES = {"closed-check-port", "missing-secret"}
 ERRORS = {
     "invalid-settings": (3, "proxy.retries", {"proxy": {"retries": -1}}),
@@ -77,7 +78,7 @@ def test_findings_about_servers(balancer):
     old = "server old old.invalid:80 check init-addr last", "use-server old if METH_POST"
     options = "on-marked-down shutdown-sessions maxconn {{ server.tags.slots }} tfo"
     balancer.edit_template(
-        HEAD
+        f"global\n{WITHOUT_OUR_PEERS}\n{HEAD}"
         + backend("nodes", "retry-on 503", "cookie S insert", *old, options=options)
         + backend("db", "mode tcp", "balance source", "server a 192.0.2.8:3000", "server b 192.0.2.9:3000 backup")
         + backend("grpc", "timeout server 1h", *STICKING, options="proto h2")
@@ -102,7 +103,7 @@ def test_findings_about_other_lines(balancer):
     balancer.edit_template('{% extends "base.j2" %}\n{% block unknown %}{% endblock %}\n')
     (balancer.directory / "base.j2").write_text(
         "global\nuid 20000\nlog /nowhere/log local0\ndescription ours\nserver-state-file /dev/null\n"
-        + HEAD
+        f"{WITHOUT_OUR_PEERS}\n{HEAD}"
         + 'bind 192.0.2.77:8080\n{% include "rosterd:json-log" %}\noption httplog\noption idle-close-on-response\n'
         + backend("nodes", "option httpchk", "# {{ 1 // (4 - services.nodes.servers | length) }}")
         + "{% block more %}{% endblock %}\nbackend other\nserver a 192.0.2.8:80\n"
@@ -164,7 +165,15 @@ def test_error_is_a_finding_with_its_place(balancer, error):
 
 
 WITH_EACH_LEVEL = "\n".join(
-    ("global", "uid 20000", "description ours", f"{PLAIN}backend other", *STICKING, "server a 192.0.2.8:80\n")
+    (
+        "global",
+        "uid 20000",
+        "description ours",
+        WITHOUT_OUR_PEERS,
+        f"{PLAIN}backend other",
+        *STICKING,
+        "server a 192.0.2.8:80\n",
+    )
 )
 
 

@@ -3,12 +3,17 @@
 import os
 import signal
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
 from rosterd.model import AdminState
+from testbed.loopback import free_address
 from testbed.web_server import WebServer
 from tests.support.adopted import LOOP, Adopted
+from tests.support.long_server import LongRequest, LongServer
+
+ONE_WRITER = "    stick-table type integer size 10\n    stick on int(1)\n"
 
 
 @pytest.fixture
@@ -121,3 +126,82 @@ def test_manual_state_lasts_beside_the_operators_own_state_file(tmp_path, server
             site.reload()
         assert (requests.turns, site.state("out")) == ([stays.address], AdminState.MAINT)
         assert own.read_text() == "1\n"
+
+
+def test_join_does_not_reload_a_sticky_section_of_backups_that_is_in_use(tmp_path, servers):
+    """Before the first session, the order of the file decides on the first writer."""
+    with Adopted(tmp_path, ONE_WRITER + LOOP.replace(" check", " backup check")) as site:
+        balancer = site.balancer
+        site.start()
+
+        def join(server, name):
+            balancer.wait_joined(balancer.add_web_agent(server, name, site.tags))
+            balancer.until(lambda: balancer.daemon.server(name).get("up"), f"{name} to be up")
+            balancer.wait_converged()
+
+        join(servers[2], "db3")
+        join(servers[1], "db2")
+        assert len(balancer.daemon.events("proxy.reloaded")) == 1
+        with site.flowing("nodes") as requests:
+            join(servers[0], "db1")
+        balancer.restart_daemon()
+        balancer.wait_ready()
+        balancer.wait_converged()
+        assert site.run("plan").returncode == 0
+        assert len(balancer.daemon.events("proxy.reloaded")) == 1
+        assert requests.turns == [servers[1].address]
+
+
+@pytest.mark.minutes
+def test_ten_reloads_beside_a_finishing_leaver_keep_everything(tmp_path, servers):
+    former, leader, standby = servers
+    backends = f"""\
+    stick-table type string size 100
+    stick on path
+    timeout tunnel 5m
+{LOOP}\
+backend leader
+{ONE_WRITER}\
+    server leader {at(former)} check inter 200ms
+    server standby {at(standby)} check backup
+backend weighed
+    server leader {at(leader)}
+    server former {at(former)}
+backend tracked
+    stick-table type ip size 10 store gpc0
+global
+    zero-warning
+    hard-stop-after 5m
+"""
+    with Adopted(tmp_path, backends, hard_stop_after_s=300) as site, ExitStack() as stack:
+        balancer, daemon = site.balancer, site.balancer.daemon
+
+        def servers_of_clients(clients):
+            return {client: balancer.get(path=f"/{client}")[2]["x-backend-ip"] for client in clients}
+
+        def is_finishing():
+            return [row["finishing"] for row in daemon.status()["services"][0]["leaving"]] == [True]
+
+        site.start()
+        leaver = site.join(LongServer.start(free_address()), "leaver")
+        session = stack.enter_context(LongRequest.websocket(balancer.address, balancer.haproxy.port, "nodes"))
+        for name, server in ("web1", leader), ("web2", standby):
+            site.join(server, name)
+        balancer.leave(leaver)
+        balancer.until(is_finishing, "the drain deadline", 90)
+        sticky = servers_of_clients(range(20))
+        assert set(sticky.values()) == {leader.address, standby.address}
+        move(balancer, "leader/leader", leader)
+        balancer.haproxy.ask("set weight weighed/former 0; set table tracked key 192.0.2.1 data.gpc0 1")
+        assert "192.0.2.1" in balancer.haproxy.ask("show table tracked")
+
+        with site.flowing("leader", "weighed") as writes:
+            for number in range(5):
+                site.reload()
+                site.edit(f"timeout tunnel {5 + number}m", f"timeout tunnel {6 + number}m")
+        assert writes.turns == [leader.address]
+        assert len(daemon.events("proxy.reloaded")) == 10
+        assert servers_of_clients(sorted(sticky, key=sticky.get)) == sticky
+        assert "192.0.2.1" not in balancer.haproxy.ask("show table tracked")
+        assert session.is_open()
+        assert Path(f"{balancer.haproxy.runtime_socket}.peers").stat().st_mode & 0o777 == 0o600

@@ -83,6 +83,7 @@ from rosterd.proxy.socket import HAProxySocket, observe
 from rosterd.reconcile.checks import unauthorized_checks
 from rosterd.reconcile.decide.catalog import declared_once
 from rosterd.reconcile.decide.claims_file import ClaimsFile
+from rosterd.reconcile.observe.sticky_use import StickyUse
 from rosterd.reconcile.plan.diff import PlanningContext
 from rosterd.reconcile.plan.planner import PlannerInput, next_plan
 from rosterd.reconcile.plan.running_config import find_config, template_servers_of
@@ -279,7 +280,8 @@ async def _plan(
     backends = with_away(*_decided(revision, table, view, status))
     desired = await renderer.desired(revision, revision.steering.applied_to(backends))
     desired = with_shares(desired, running, revision, table.entries, status)
-    situation = _situation(revision, desired, running, status)
+    sticky_in_use = await StickyUse().in_use(socket, desired, _NOW)
+    situation = replace(_situation(revision, desired, running, status), sticky_in_use=sticky_in_use)
     planned = _planned(situation, status)
     refused = await _refusal(loaded, desired, revision.template.source) if isinstance(planned.plan, Reload) else ""
     is_known = situation.running_config.contents is not None

@@ -7,6 +7,7 @@ import pytest
 from rosterd.config.review.server_lines import unchecked_members
 from rosterd.config.review.stick_tables import emptied_tables
 from rosterd.config.templates.template_variables import SAMPLES
+from rosterd.proxy.config_text.kept_tables import PEERS
 from rosterd.proxy.config_text.proxies import proxies_in
 from tests.support.packages import TREE
 
@@ -53,12 +54,18 @@ def test_remedy_uses_the_files_own_peers():
     assert ("`peers ours`" in finding.remedy, "localpeer" in finding.remedy) == (True, False)
 
 
+def test_remedy_for_one_writer_leaves_the_peers_to_rosterd():
+    (finding,) = of_tables(f"backend database\n{TABLE} peers {PEERS}\nstick on dst\n{MEMBER} backup\n", peers=PEERS)
+    assert "peer" not in finding.remedy
+
+
 def test_remedy_for_one_writer_has_the_lines_of_the_example_and_ends_the_finding():
     """The tests of that example show that its lines keep the writer."""
     (finding,) = of_tables(f"backend database\n{TABLE}\nstick on dst\n{MEMBER} backup\n")
     advised = [line for line in re.findall("`(.*?)`", finding.remedy) if " " in line]
     example = [line.strip() for line in (TREE / "examples/database/haproxy.cfg.j2").read_text().splitlines()]
-    needed = [line for line in example if line.startswith(("tcp-request", "stick", "set-var", "peer", "localpeer"))]
+    starts = "tcp-request", "stick", "set-var", "peer", "localpeer", "bind {{ proxy", "server local"
+    needed = [line.partition('{{ " user')[0] for line in example if line.startswith(starts)]
     assert sorted(advised) == sorted(needed)
     rules = "\n".join(line for line in advised if line.startswith(("tcp-request", "stick")))
     assert of_tables(f"listen database\n{rules}\n{MEMBER} backup\n") == []

@@ -1,4 +1,7 @@
-"""Finds the stick rules whose table a reload empties. A table for a rate limit has no such rule."""
+"""Finds the stick rules whose table a reload empties, since rosterd cannot give it peers.
+
+A table for a rate limit has no such rule.
+"""
 
 from __future__ import annotations
 
@@ -7,13 +10,14 @@ from collections.abc import Iterator, Sequence
 from rosterd.config.review.finding import Finding
 from rosterd.config.review.kinds import Kind
 from rosterd.config.review.servers import name_of
-from rosterd.proxy.config_text.lines import ConfigLine
+from rosterd.proxy.config_text.kept_tables import PEERS, table_of
 from rosterd.proxy.config_text.proxies import Proxy
 
 _LOCAL_PEER = (
-    "`localpeer local` in `global`, and below that a section `peers reload` with the line "
-    "`peer local {{ proxy.wait_socket }}.peers`"
+    "`localpeer local` in `global`, and below that a section `peers reload` with the lines "
+    "`bind {{ proxy.runtime_socket }}.peers mode 600` and `server local`"
 )
+_WITHOUT_CHROOT = "if the file has `chroot`, remove that, and rosterd keeps the table"
 
 
 def emptied_tables(proxies: Sequence[Proxy], peers: str, *, joins_reload: bool) -> Iterator[Finding]:
@@ -21,26 +25,18 @@ def emptied_tables(proxies: Sequence[Proxy], peers: str, *, joins_reload: bool) 
     kind = Kind.JOIN_EMPTIES_TABLE if joins_reload else Kind.RELOAD_EMPTIES_TABLE
     reload = "a reload, which a join or a leave can cause," if joins_reload else "a reload, as after an edit,"
     for proxy in proxies:
-        rules = {_table_of(rule, proxy): rule for rule in proxy.all("stick")}
+        rules = {table_of(rule): rule for rule in proxy.all("stick")}
         for table, rule in rules.items():
             has_peers = _has_peers(table, proxies)
             if _has_only_backups(proxy) and not (has_peers and _awaits_writer(table, proxies)):
                 fact = (
-                    f"in {proxy.title}, {reload} loses the server that `stick` has chosen, so the first `backup` line "
-                    "gets the new connections, and a database has two writers"
+                    f"in {proxy.title}, {reload} can lose the server that `stick` has chosen, so the first `backup` "
+                    "line gets new connections, and a database has two writers"
                 )
                 yield Finding(kind, fact, _lines_for_one_writer(proxy, peers), rule.text)
             elif not has_peers:
                 fact = f"in {proxy.title}, {reload} empties the table of `stick`, so clients move to other servers"
                 yield Finding(kind, fact, _lines_for_peers(table, peers), rule.text)
-
-
-def _table_of(rule: ConfigLine, proxy: Proxy) -> str:
-    """Return the name of the table in `stick on PATTERN [table NAME]`."""
-    match rule.words:
-        case [_, _, _, "table", name, *_]:
-            return name
-    return proxy.name
 
 
 def _has_peers(table: str, proxies: Sequence[Proxy]) -> bool:
@@ -69,15 +65,16 @@ def _awaits_writer(table: str, proxies: Sequence[Proxy]) -> bool:
 
 def _lines_for_peers(table: str, peers: str) -> str:
     remedy = f"add `peers {peers or 'reload'}` to the `stick-table` line of {table}"
-    return remedy if peers else f"{remedy}, with {_LOCAL_PEER}"
+    return remedy if peers else f"{_WITHOUT_CHROOT}; otherwise {remedy}, with {_LOCAL_PEER}"
 
 
 def _lines_for_one_writer(proxy: Proxy, peers: str) -> str:
     """Return the lines of examples/database, which says why each is needed."""
     accept = f"tcp-request content accept if {{ int(1),table_server_id({proxy.name}) gt 0 }}"
     track = f"tcp-request connection track-sc0 int(1) table {proxy.name}"
+    with_peers = "" if peers == PEERS else f" peers {peers or 'reload'}"
     of_backend = [
-        f"stick-table type integer size 10 srvkey addr peers {peers or 'reload'}",
+        f"stick-table type integer size 10 srvkey addr{with_peers}",
         "stick on int(1)",
         "tcp-request inspect-delay 5s",
         accept,
@@ -86,13 +83,13 @@ def _lines_for_one_writer(proxy: Proxy, peers: str) -> str:
     ]
     places = ["`set-var proc.started date` in `global`"]
     if not peers:
-        places.append(_LOCAL_PEER)
+        places.append(f"no `chroot`, {_LOCAL_PEER}")
     if proxy.head.keyword == "listen":
         of_backend.insert(0, track)
     else:
         places.append(f"in its frontend {_quoted([track, 'tcp-request inspect-delay 500ms', f'{accept} || WAIT_END'])}")
     places.append(f"and in place of its `stick-table` and `stick` lines {_quoted(of_backend)}")
-    return f"`peers` alone does not prevent that; as in examples/database, write {'; '.join(places)}"
+    return f"a new worker gets the table a moment too late; as in examples/database, write {'; '.join(places)}"
 
 
 def _quoted(lines: Sequence[str]) -> str:

@@ -35,6 +35,7 @@ from rosterd.paths import ACME_MAP, CERTIFICATES, DEFAULT_CERTIFICATE
 from rosterd.policy.ids import RING_POSITIONS, free_id
 from rosterd.proxy.config_text.control_lines import with_description, with_prompt_checks, with_runtime_socket
 from rosterd.proxy.config_text.json_log import with_valid_early_logs
+from rosterd.proxy.config_text.kept_tables import with_kept_tables
 from rosterd.proxy.config_text.lines import section_texts
 from rosterd.proxy.config_text.parser import ConfigParser, ParsedSection, dynamic_backends
 from rosterd.proxy.config_text.state_file import with_server_state
@@ -212,6 +213,7 @@ def finished(text: str, proxy: ProxySettings | ProxyView, structure: str) -> str
     text = with_prompt_checks(text, proxy.health_check_spread_s)
     text = with_description(text, structure)
     text = with_valid_early_logs(text)
+    text = with_kept_tables(text, str(proxy.runtime_socket))
     return with_server_state(text, str(proxy.server_state_file))
 
 

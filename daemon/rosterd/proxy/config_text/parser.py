@@ -35,6 +35,7 @@ from rosterd.model.layered import between_common_ends
 from rosterd.model.server import Backups
 from rosterd.proxy.config_text.host_map import hosts_in
 from rosterd.proxy.config_text.inheritance import with_inherited
+from rosterd.proxy.config_text.kept_tables import without_kept_tables
 from rosterd.proxy.config_text.lines import (
     SECTIONS,
     ConfigLine,
@@ -208,7 +209,7 @@ class ConfigParser:
 
     def sections(self, text: str, members_of: Callable[[str], frozenset[str] | None]) -> list[ParsedSection]:
         """`members_of` returns the names of the members' servers of a service, and None for any other name."""
-        keys = ((each, members_of(each.written.head.name)) for _, each in sections_of(text))
+        keys = ((each, members_of(each.written.head.name)) for _, each in _own_sections(text))
         return list(self._known.results(keys))
 
     def contents(self, text: str, members: Mapping[str, frozenset[str]]) -> ParsedConfig:
@@ -217,8 +218,13 @@ class ConfigParser:
 
 def read_contents(text: str, members: Mapping[str, Container[str]]) -> ParsedConfig:
     """Parse a configuration; `members` has the names of the members' servers of each service."""
-    sections = [_parsed(each, members.get(each.written.head.name)) for _, each in sections_of(text)]
+    sections = [_parsed(each, members.get(each.written.head.name)) for _, each in _own_sections(text)]
     return _contents_of(sections, hosts_in(text))
+
+
+def _own_sections(text: str) -> Iterator[tuple[int, Section]]:
+    """The peers that rosterd adds are no reason to reload."""
+    return sections_of(without_kept_tables(text))
 
 
 def _contents_of(sections: Sequence[ParsedSection], hosts: Mapping[str, str]) -> ParsedConfig:

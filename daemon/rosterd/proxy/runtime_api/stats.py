@@ -39,6 +39,12 @@ def parse_queues(text: str) -> Mapping[str, int]:
     return {backend: int(queued) for backend, name, queued in rows if name == "BACKEND"}
 
 
+def parse_idle_times(text: str) -> Mapping[str, int]:
+    """Return the seconds since the last session of each backend began: 0 while it has one, absent if it had none."""
+    rows = stat_rows(SHOW_BACKEND_STAT, text, texts=("pxname", "lastsess"), numbers=("scur",))
+    return {name: 0 if int(now) else int(last) for name, last, now in rows if int(now) or last.isdecimal()}
+
+
 def stat_rows(command: str, text: str, *, texts: Sequence[str], numbers: Sequence[str]) -> Iterator[tuple[str, ...]]:
     """Yield the columns `texts` and `numbers` of each row of `show stat`, the numbers as digits."""
     check_ending(command, text)

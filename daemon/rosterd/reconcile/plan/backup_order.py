@@ -5,16 +5,19 @@ wherever its line stands, and no command moves it.
 
 A backup that is down counts, since its check can bring it back at any moment. One that is drained or is leaving does
 not count.
+
+In a section whose `stick` rule is in use, the order among members waits: see `observe/sticky_use.py`. That beside a
+static server does not, or a sorry server below the loop would get a member's clients for as long as there are any.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 
 from rosterd.model import AdminState, Desired, Reason, ReasonKind, Running, Server
 
 
-def misplaced_backups(desired: Desired, running: Running) -> Iterator[Reason]:
+def misplaced_backups(desired: Desired, running: Running, sticky_in_use: Container[str] = ()) -> Iterator[Reason]:
     """Yield a reason to reload for each service whose backups HAProxy has in another order than the configuration."""
     if desired.contents is None:
         return
@@ -29,7 +32,8 @@ def misplaced_backups(desired: Desired, running: Running) -> Iterator[Reason]:
         listed = dict.fromkeys((*running.order.get(service, ()), *found))
         in_haproxy = (name for name in listed if name in in_file)
         for wanted, actual in zip(in_file, in_haproxy, strict=True):
-            if wanted != actual:
+            waits = service in sticky_in_use and wanted in members and actual in members
+            if wanted != actual and not waits:
                 yield Reason(ReasonKind.TEXT, f"{service}: order of backups: {wanted} belongs before {actual}")
                 break
 

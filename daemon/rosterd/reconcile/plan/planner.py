@@ -94,6 +94,8 @@ class PlannerInput:
     facts: Mapping[str, BackendFacts] = field(default_factory=dict)
     returning: frozenset[ServerKey] = frozenset()
     """See `PlanningContext.returning`."""
+    sticky_in_use: frozenset[str] = frozenset()
+    """The sections whose order of backups has to wait."""
 
 
 def next_plan(inputs: PlannerInput) -> Planned:
@@ -116,7 +118,7 @@ def next_plan(inputs: PlannerInput) -> Planned:
     plan = _with_routes(plan, inputs, running, backends)
 
     # An edit on trial either gets a new worker, or is accepted first.
-    misplaced = () if inputs.on_trial else tuple(misplaced_backups(desired, running))
+    misplaced = () if inputs.on_trial else tuple(misplaced_backups(desired, running, inputs.sticky_in_use))
     if not is_only_reported:
         plan = _with_reasons(plan, misplaced)
 
@@ -461,6 +463,7 @@ class WorkerState:
     lost_checks: frozenset[ServerKey] = frozenset()
     first_checks: Mapping[ServerKey, CheckResult] = field(default_factory=dict)
     """The first checks that the daemon has begun."""
+    sticky_in_use: frozenset[str] = frozenset()
 
 
 class _RemainingDifferences(NamedTuple):
@@ -621,6 +624,7 @@ class Planner:
             returning=outcome.revision.steering.returning,
             running_config=self._running_config,
             context=context,
+            sticky_in_use=worker.sticky_in_use,
             by_reload=worker.by_reload,
             on_trial=on_trial,
             reload_anyway=goes_back or worker.silence or worker.certificate,

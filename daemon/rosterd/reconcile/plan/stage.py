@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Protocol
 
@@ -19,6 +19,7 @@ from rosterd.reconcile.features import Certificates
 from rosterd.reconcile.journal.journal import Journal, log_drift, log_not_applied
 from rosterd.reconcile.observe.observer import Observer
 from rosterd.reconcile.observe.poll_schedule import PollSchedule
+from rosterd.reconcile.observe.sticky_use import StickyUse
 from rosterd.reconcile.plan.planner import Planner, WorkerState
 from rosterd.reconcile.state.haproxy import HAProxyState
 from rosterd.reconcile.state.outcome import Goal, Outcome
@@ -55,12 +56,16 @@ class PlanStage:
     journal: Journal
     steps: LongSteps
     clock: Callable[[], float]
+    sticky_use: StickyUse = field(default_factory=StickyUse)
 
     async def run(self, goal: Goal, now: float) -> Planned:
         running = self.haproxy.running
         if running is not None and not self.planner.knows_config_of(running):
             await self._learn_config(goal.outcome, running)
-        worker = self._worker_state(running)
+        sticky_in_use = frozenset[str]()
+        if running is not None:
+            sticky_in_use = await self.sticky_use.in_use(self.runtime, goal.outcome.desired, now)
+        worker = self._worker_state(running, sticky_in_use)
         weighted = goal
         if not worker.by_reload:  # a reload can only set the configured weights
             weighted = await self._with_effective_weights(goal, now)
@@ -84,7 +89,7 @@ class PlanStage:
         path = outcome.revision.settings.proxy.hosts_file
         self.planner.learn_map(await read_routes(self.runtime, path, outcome.text))
 
-    def _worker_state(self, running: Running | None) -> WorkerState:
+    def _worker_state(self, running: Running | None, sticky_in_use: frozenset[str]) -> WorkerState:
         return WorkerState(
             running=running,
             refused=self.results.refused_by(running.pid) if running else {},
@@ -94,6 +99,7 @@ class PlanStage:
             polled_at=self.observer.polled_at,
             lost_checks=self.overdue.pop_lost(),
             first_checks=self.first_checks.results(),
+            sticky_in_use=sticky_in_use,
         )
 
     async def _with_effective_weights(self, goal: Goal, now: float) -> Goal:

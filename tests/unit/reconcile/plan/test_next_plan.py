@@ -565,6 +565,19 @@ def test_order_is_a_reason_to_reload_only_where_it_chooses_the_server(before, op
     assert isinstance(reversed_plan(template_of(before=before, option=option), weight).plan, Reload) is reloads
 
 
+@pytest.mark.parametrize(
+    ("order", "reloads"), [(("web-2", "web-1", "sorry"), False), (("web-2", "sorry", "web-1"), True)]
+)
+def test_order_among_members_waits_while_their_stick_rule_is_in_use(order, reloads):
+    of = blueprint(template_of(option=" backup") + "    server sorry 192.0.2.9:80 backup\n")
+    both = desired(of, server(1), server(2))
+    running = runs(both)
+    servers = {**running.backends["nodes"], "sorry": replace(running.backends["nodes"]["web-1"], name="sorry", id=9)}
+    inputs = situation(of, both, both, running=replace(running, backends={"nodes": servers}, order={"nodes": order}))
+    assert isinstance(next_plan(inputs).plan, Reload)
+    assert isinstance(next_plan(replace(inputs, sticky_in_use=frozenset({"nodes"}))).plan, Reload) is reloads
+
+
 def test_order_is_only_reported_where_text_causes_no_reload():
     planned = reversed_plan(template_of(option=" backup"), on_text="warn")
     assert not isinstance(planned.plan, Reload)
