@@ -57,7 +57,7 @@ class Idiom:
 
     @property
     def has_peers(self):
-        return "\npeers " in self.text
+        return "\npeers " in self.text or "stick on" in self.text  # for the latter, rosterd adds them
 
     @property
     def has_default_drain(self):

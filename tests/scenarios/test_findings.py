@@ -104,7 +104,7 @@ def test_findings_about_other_lines(balancer):
     (balancer.directory / "base.j2").write_text(
         "global\nuid 20000\nlog /nowhere/log local0\ndescription ours\nserver-state-file /dev/null\n"
         f"{WITHOUT_OUR_PEERS}\n{HEAD}"
-        + 'bind 192.0.2.77:8080\n{% include "rosterd:json-log" %}\noption httplog\noption idle-close-on-response\n'
+        'bind 192.0.2.77:8080\n{% include "rosterd:json-log" %}\noption httplog\noption idle-close-on-response\n'
         + backend("nodes", "option httpchk", "# {{ 1 // (4 - services.nodes.servers | length) }}")
         + "{% block more %}{% endblock %}\nbackend other\nserver a 192.0.2.8:80\n"
         + "\n".join((*STICKING, "source 0.0.0.0 usesrc clientip\n"))
