@@ -3,6 +3,8 @@
 Users' text is UTF-8, or UTF-16 with a byte order mark, which is what Windows PowerShell writes for `>`.
 """
 
+# ruff: noqa: PLC0414  the daemon takes all its operations on files from here, and shares the writer with the nodes
+
 from __future__ import annotations
 
 import codecs
@@ -19,10 +21,18 @@ import tomllib
 import unicodedata
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import IO, Any, Final, TypeAlias, cast
+from typing import IO, Any, TypeAlias, cast
+
+from rosterd_node.files import PRIVATE as PRIVATE
+from rosterd_node.files import Rights as Rights
+from rosterd_node.files import flush as flush
+from rosterd_node.files import place_beside as place_beside
+from rosterd_node.files import put_in_place as put_in_place
+from rosterd_node.files import replace_file as replace_file
+from rosterd_node.files import rights_of as rights_of
+from rosterd_node.files import write_beside as write_beside
 
 MIB = 1024 * 1024
 STDIN = "-"
@@ -237,94 +247,6 @@ def stamp_of(path: Path) -> Stamp:
     except OSError:
         return ()
     return found.st_dev, found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
-
-
-@dataclass(frozen=True, slots=True)
-class Rights:
-    """A file's mode, and its user and group; None stands for those of this process."""
-
-    mode: int
-    owner: tuple[int, int] | None = None
-
-
-PRIVATE: Final = Rights(0o600)
-
-
-def rights_of(path: Path, of_new: Rights) -> Rights:
-    """Return a file's mode and owner; `of_new` if it does not exist."""
-    try:
-        found = path.stat()
-    except FileNotFoundError:
-        return of_new
-    return Rights(stat.S_IMODE(found.st_mode), (found.st_uid, found.st_gid))
-
-
-def replace_file(path: Path, content: bytes, rights: Rights = PRIVATE) -> None:
-    """Replace a file atomically: a reader, a full disk or a crash finds the old content or the new.
-
-    A temporary file left by a crash is overwritten next time. Raises OSError; the old file then stays.
-    """
-    candidate = write_beside(path, content, rights)
-    try:
-        put_in_place(candidate, path)
-    except BaseException:
-        candidate.unlink(missing_ok=True)
-        raise
-
-
-def place_beside(path: Path) -> Path:
-    """Return the path of a file's temporary successor."""
-    return path.with_name(f".{path.name}.new")
-
-
-def write_beside(path: Path, content: bytes, rights: Rights = PRIVATE) -> Path:
-    """Write the new content of a file beside it, and return where; it need not be on the disk yet.
-
-    Raises:
-        OSError: the content was not written, and nothing of it is left.
-    """
-    candidate = place_beside(path)
-    candidate.unlink(missing_ok=True)
-    descriptor = os.open(candidate, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, PRIVATE.mode)
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(content)
-            _set_rights(descriptor, rights)
-    except BaseException:
-        candidate.unlink(missing_ok=True)
-        raise
-    return candidate
-
-
-def put_in_place(candidate: Path, path: Path) -> None:
-    """Rename a complete file over another one of the same file system, and flush content and name to the disk.
-
-    Raises:
-        OSError: the old file stays, and so does the candidate; or the new name may not survive a power failure.
-    """
-    flush(candidate)
-    candidate.replace(path)
-    flush(path.parent)
-
-
-def _set_rights(descriptor: int, rights: Rights) -> None:
-    if rights.owner is not None:
-        user, group = rights.owner
-        # Only root may change the user. The group decides which users may read the file, so it is also tried alone.
-        for each in user, -1:
-            with suppress(PermissionError):
-                os.fchown(descriptor, each, group)
-                break
-    os.fchmod(descriptor, rights.mode)
-
-
-def flush(path: Path) -> None:
-    """Fsync a file or a directory."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 @contextlib.contextmanager
