@@ -1,4 +1,4 @@
-"""The words in which `rosterd-deploy`, and `rosterctl` 0.5.0, speak to `rosterd deploy-step`. Pure.
+"""The words in which `rosterd-deploy` speaks to `rosterd deploy-step`. Pure.
 
 A report is one word for each container, so that it survives `ssh` and any other command in the variable ROSTERD:
 
@@ -34,11 +34,9 @@ def request_in(  # noqa: PLR0913  the options of the command
     skipped: Sequence[str],
     no_fallback: bool,
     is_rollback: bool,
-    stops_first: bool,
-    only_recovers: bool,
 ) -> Request:
     judging = Judging(wait_s, watch_s, _decoded(paths), _decoded(closes), tuple(skipped), no_fallback, is_rollback)
-    return Request(unquote(name), unquote(owner), _decoded(hosts) or ("",), judging, stops_first, only_recovers)
+    return Request(unquote(name), unquote(owner), _decoded(hosts) or ("",), judging)
 
 
 def _decoded(words: Sequence[str]) -> tuple[str, ...]:
