@@ -64,7 +64,7 @@ def servers(configuration):
 def test_render_accepts_typed_values_and_names_each_member_that_it_leaves_out():
     settings = Path("s.toml")
     service = '[[services]]\nname = "nodes"\nmax_servers = 3\nhosts = ["bücher.example"]\n'
-    settings.write_text(settings.read_text() + service, encoding="utf-16", newline="\r\n")
+    settings.write_text(settings.read_text() + service, encoding="utf-8-sig", newline="\r\n")
     rows = [
         member("a", 1, weight=" 50"),
         member("b", 2, state="DRAIN"),
@@ -89,15 +89,20 @@ def test_render_accepts_typed_values_and_names_each_member_that_it_leaves_out():
 def test_render_accepts_the_output_of_serf(tmp_path):
     with SerfAgent(free_address(), tmp_path / "agent", name="web1", tags={"role": "backend", "port": "81"}) as agent:
         listed = agent.command("members", "-format=json")
-    code, output, errors = rosterd(
-        "render --members -", listed.encode("utf-16"), ROSTERD_POLICY__NETWORKS='["127.0.0.0/8"]'
-    )
+    code, output, errors = rosterd("render --members -", listed.encode(), ROSTERD_POLICY__NETWORKS='["127.0.0.0/8"]')
     assert (code, errors, servers(output)) == (0, "", {"web1": (f"{agent.address}:81", "100")})
 
 
-def test_replay_accepts_a_recording_that_powershell_saved():
-    piped = f"{RECORDING.read_text()}\n".replace("\n", "\r\n").encode("utf-16")
+def test_replay_accepts_a_recording_that_windows_saved_as_utf8():
+    piped = f"{RECORDING.read_text()}\n".replace("\n", "\r\n").encode("utf-8-sig")
     assert rosterd("replay -", piped) == (0, "10 decisions made again, no differences\n", "")
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le"])
+@pytest.mark.parametrize("command", ["replay -", "render --members -", "passwd users ada"])
+def test_input_in_utf16_gets_its_remedy(command, encoding):
+    code, _, errors = rosterd(command, "{}".encode(encoding))
+    assert (code > 0, "save it as UTF-8" in errors) == (True, True), errors
 
 
 def test_template_in_latin_1_reaches_haproxy_unchanged(tmp_path):

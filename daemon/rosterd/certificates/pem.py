@@ -6,7 +6,6 @@ Its library takes a moment to import, so this module is imported only where ther
 from __future__ import annotations
 
 import binascii
-import codecs
 import re
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise
@@ -58,7 +57,7 @@ def read_certificate(content: bytes, key_file: bytes = b"", issuer_file: bytes =
         blocks = _blocks(content)
         certificates = _certificates_in(blocks)
         if not certificates:
-            hint = "convert DER or PKCS#12 with openssl" if content.strip() else "it is empty"
+            hint = "save it as UTF-8, or convert DER or PKCS#12 with openssl" if content.strip() else "it is empty"
             raise BadCertificate(f"it has no certificate in PEM format: {hint}")
         if len(certificates) == 1:
             certificates += (each for each in _certificates_in(_blocks(issuer_file)) if each != certificates[0])
@@ -159,8 +158,6 @@ def _certificate(certificates: list[x509.Certificate], key_pem: bytes, names: tu
 
 def _blocks(content: bytes) -> list[tuple[bytes, bytes]]:
     """Return the label and the body of each PEM block; the body of one without an end is empty."""
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # as PowerShell's `>` writes
-        content = content.decode("utf-16", "replace").encode()
     return [(label, body if end else b"") for label, body, end in _BLOCK.findall(content)]
 
 

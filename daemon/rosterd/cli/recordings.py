@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import secrets
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -60,13 +60,22 @@ def replay(file: str, assignments: Sequence[str], show: Callable[[Mapping[str, A
     label = label_of(file)
     try:
         with opened(file) as stream:
-            result = replayed(frames_of(read_lines(stream, MAX_FILE_BYTES, MAX_LINE_BYTES), label), assignments)
+            lines = _in_utf8(read_lines(stream, MAX_FILE_BYTES, MAX_LINE_BYTES), label)
+            result = replayed(frames_of(lines, label), assignments)
     except OSError as error:
         raise RecordingError(f"{label}: cannot be read: {error.strerror}") from error
     except _OF_DAMAGE as error:
         raise _damaged(label, error) from error
     show(_json_of(result))
     return 1 if result.differences else 0
+
+
+def _in_utf8(lines: Iterable[str], label: str) -> Iterator[str]:
+    """Only the first line counts, since a power cut may leave zero bytes in a later one."""
+    for number, line in enumerate(lines):
+        if number == 0 and "\0" in line:
+            raise RecordingError(f"{label}: is not UTF-8: save it as UTF-8")
+        yield line
 
 
 def _damaged(label: str, error: Exception) -> RecordingError:

@@ -1,13 +1,9 @@
-"""Files: bounded reads, atomic writes, change stamps and locks. docs/reference/limits.md lists the limits.
-
-Users' text is UTF-8, or UTF-16 with a byte order mark, which is what Windows PowerShell writes for `>`.
-"""
+"""Files: bounded reads, atomic writes, change stamps and locks. docs/reference/limits.md lists the limits."""
 
 # ruff: noqa: PLC0414  the daemon takes all its operations on files from here, and shares the writer with the nodes
 
 from __future__ import annotations
 
-import codecs
 import contextlib
 import errno
 import fcntl
@@ -51,13 +47,13 @@ _DEEP_KEY = re.compile(rf"(?:\.[\w \t-]++){{{MAX_DEPTH}}}")
 
 
 def decoded(content: bytes, errors: str = "strict") -> str:
-    """Return the text without its byte order mark, with Unix line breaks. Raises UnicodeDecodeError."""
-    return io.StringIO(content.decode(_encoding(content), errors), newline=None).read()
+    """Return UTF-8 text without its byte order mark, with Unix line breaks.
 
-
-def _encoding(start: bytes) -> str:
-    is_utf16 = len(start) > 2 and start.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return "utf-16" if is_utf16 else "utf-8-sig"
+    Raises UnicodeDecodeError, whatever `errors` says, for a zero byte. No text has one, and UTF-16 is full of them.
+    """
+    if (zero := content.find(0)) >= 0:
+        raise UnicodeDecodeError("utf-8", content, zero, zero + 1, "a zero byte")
+    return io.StringIO(content.decode("utf-8-sig", errors), newline=None).read()
 
 
 def not_utf8(error: UnicodeDecodeError) -> str:
@@ -109,7 +105,7 @@ def read_lines(stream: io.BufferedReader, max_bytes: int, max_line: int) -> Iter
     if os.fstat(stream.fileno()).st_size > max_bytes:
         raise too_large(max_bytes)
     size = 0
-    with io.TextIOWrapper(stream, _encoding(stream.peek(4)), "replace") as text:
+    with io.TextIOWrapper(stream, "utf-8-sig", "replace") as text:
         while line := text.readline(max_line + 1):
             if len(line) > max_line:
                 raise too_large(max_line, "a line")

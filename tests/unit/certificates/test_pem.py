@@ -72,15 +72,19 @@ def test_file_with_parts_that_do_not_match_is_refused(content: bytes, reason: st
     "content",
     [
         SITE.bundle.decode().encode("utf-8-sig"),
-        SITE.bundle.decode().encode("utf-16"),
         SITE.bundle.replace(b"\n", b"\r"),
         SITE.bundle.replace(b"\n", b" \n    "),
         SITE.bundle.replace(b"\n", b""),
     ],
-    ids=["BOM", "UTF-16", "CR", "indented", "one line"],
+    ids=["BOM", "CR", "indented", "one line"],
 )
 def test_file_is_read_as_editors_save_it(content: bytes) -> None:
     assert read_certificate(content) == read_certificate(SITE.bundle)
+
+
+def test_file_in_utf16_gets_its_remedy() -> None:
+    with pytest.raises(BadCertificate, match="save it as UTF-8"):
+        read_certificate(SITE.bundle.decode().encode("utf-16"))
 
 
 def test_damage_anywhere_raises_no_other_error() -> None:

@@ -10,7 +10,6 @@ from rosterd.cli import app
     ("piped", "password", "warns"),
     [
         ("gr\u00fcn\r\n".encode("utf-8-sig"), "gr\u00fcn", False),
-        ("gr\u00fcn\r\n".encode("utf-16"), "gr\u00fcn", False),
         (b"two words\n\n", "two words", False),
         (b"secret \r\n", "secret ", True),
         (b'"secret"\n', '"secret"', True),

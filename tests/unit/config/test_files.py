@@ -52,8 +52,8 @@ def test_broken_files_raise_errors_with_their_place(sources: Sources) -> None:
     sources.template_file.write_text("global\n{% if %}\n", encoding="utf-8")
     with pytest.raises(TemplateError, match=f"^{sources.template_file}:2: "):
         compiled(sources.template())
-    sources.template_file.write_bytes(b"\xff\xfe#")
-    with pytest.raises(TemplateError, match=rf"^{sources.template_file}: begins as UTF-16, but is damaged"):
+    sources.template_file.write_text("global", encoding="utf-16")
+    with pytest.raises(TemplateError, match=rf"^{sources.template_file}: is not UTF-8.*save it as UTF-8"):
         sources.template()
     sources.template_file.unlink()
     with pytest.raises(
@@ -201,8 +201,8 @@ class TestIncludes:
         with pytest.raises(TemplateError, match=expected):
             compiled(sources.template())
         assert sources.template_file.parent / "a.j2" in sources.template_files().files
-        (sources.template_file.parent / "a.j2").write_bytes(b"\xff\xfe#")
-        with pytest.raises(TemplateError, match=r":2: a\.j2 begins as UTF-16, but is damaged"):
+        (sources.template_file.parent / "a.j2").write_text("global", encoding="utf-16")
+        with pytest.raises(TemplateError, match=r":2: a\.j2 is not UTF-8.*save it as UTF-8"):
             compiled(sources.template())
 
     def test_kept_template_has_its_included_files(self, sources: Sources, state_dir: Path) -> None:

@@ -10,7 +10,7 @@ from rosterd.settings.notify import NotifySettings
 URL = "json://127.0.0.1/s3cr3t/#ops?to=a,b"
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_file_may_have_comments_blanks_and_repeats(tmp_path, encoding):
     (tmp_path / "urls").write_bytes(f"# ours\r\n\r\n  {URL}  # chat\r\n{URL}\r\n{URL}2".encode(encoding))
     read = read_receivers(NotifySettings(urls_file=tmp_path / "urls"))

@@ -17,7 +17,7 @@ from josepy.jwk import JWK, JWKEC, JWKRSA
 from rosterd.certificates.acme.dns_hook import problems_of
 from rosterd.errors import AcmeError, SettingsError
 from rosterd.settings.acme import AcmeSettings
-from rosterd.system.files import MIB, decoded, read_regular, unreadable
+from rosterd.system.files import MIB, decoded, not_utf8, read_regular, unreadable
 from rosterd_node.shared import advice
 
 _BY_CURVE = {"secp256r1": jwa.ES256, "secp384r1": jwa.ES384}
@@ -42,7 +42,10 @@ def new_private_key() -> bytes:
 
 def account_key_in(content: bytes, label: str) -> AccountKey:
     """Raises `AcmeError`, which never quotes the content."""
-    text = decoded(content, "replace")
+    try:
+        text = decoded(content, "replace")
+    except UnicodeDecodeError as error:
+        raise AcmeError(f"{label}: {not_utf8(error)}, in PEM format") from None
     key = _certbot_key(text, label) if text.lstrip().startswith("{") else _pem_key(text, label)
     if isinstance(key, ec.EllipticCurvePrivateKey) and key.curve.name in _BY_CURVE:
         return AccountKey(_pem(key), JWKEC(key=key), _BY_CURVE[key.curve.name])

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from rosterd.system.files import MIB, decoded, parse_toml, read_regular, unreadable
+from rosterd.system.files import MIB, decoded, not_utf8, parse_toml, read_regular, unreadable
 
 _NOT_UTF8: Final = (r"[\0\ufffd]", "is not UTF-8: save it as UTF-8")
 _NAME: Final = r"(?i:[\w.-]*(token|key|secret|password))|[A-Z]+(_[A-Z0-9]+)+"
@@ -77,3 +77,5 @@ def _read(key: str, path: Path) -> str:
         return decoded(read_regular(path, MIB), "replace")
     except OSError as error:
         raise HookFailed(f"{key} {path}: {unreadable(error)}") from None
+    except UnicodeDecodeError as error:
+        raise HookFailed(f"{key} {path}: {not_utf8(error)}") from None

@@ -15,7 +15,7 @@ from rosterd.paths import SETTINGS_FILE, override_files
 from rosterd.settings import Settings, load, old_names
 from rosterd.settings.load import Amendment
 from rosterd.system.file_reader import FilesHang, read_within
-from rosterd.system.files import decoded, read_regular
+from rosterd.system.files import decoded, not_utf8, read_regular
 
 _MAX_BYTES = 4 * MAX_SOURCE
 """UTF-8 takes up to four bytes for a character."""
@@ -179,4 +179,4 @@ def read_or_reason(path: Path) -> str:
     except OSError as error:
         raise Unreadable(f"cannot be read: {error.strerror}") from error
     except UnicodeDecodeError as error:
-        raise Unreadable("begins as UTF-16, but is damaged: save it as UTF-8") from error
+        raise Unreadable(not_utf8(error)) from error

@@ -33,9 +33,12 @@ def test_more_than_a_token_is_refused_and_not_shown(line):
 @pytest.mark.parametrize("token", ["-a_B-9", "abcKey==", "hmac-sha256:my-key:YQ==", "123,abc", "AB12:cd", "a.b/c+d"])
 def test_token_is_read_whichever_editor_saved_it(tmp_path, token):
     check_token(token, "file")
-    for encoding in "utf-8", "utf-8-sig", "utf-16":
+    for encoding in "utf-8", "utf-8-sig":
         (tmp_path / "token").write_text(f" {token}\u00a0\r\n\r\n", encoding=encoding)
         assert read_token(tmp_path / "token") == token
+    (tmp_path / "token").write_text(token, encoding="utf-16")
+    with pytest.raises(HookFailed, match="save it as UTF-8"):
+        read_token(tmp_path / "token")
 
 
 @pytest.mark.parametrize("value", ["s3cret ", "s3\u200bcret", "gr\ufffdn"])

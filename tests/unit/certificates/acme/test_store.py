@@ -99,10 +99,11 @@ def test_account_key_is_made_once_and_never_lost(tmp_path):
     assert store.key_file.read_text() == "damaged"
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_key_may_come_from_windows(encoding):
+def test_key_may_come_from_windows_as_utf8():
     pem = authority().key_pem
-    assert account_key_in(pem.decode().replace("\n", "\r\n").encode(encoding), "key").pem == pem
+    assert account_key_in(pem.decode().replace("\n", "\r\n").encode("utf-8-sig"), "key").pem == pem
+    with pytest.raises(AcmeError, match="save it as UTF-8"):
+        account_key_in(pem.decode().encode("utf-16"), "key")
 
 
 def test_each_unusable_file_of_the_settings_is_named(tmp_path):
