@@ -14,8 +14,6 @@ from testbed.balancer import PROGRAM
 from testbed.handshake import certificate_shown
 from tests.support.applying import GOOD_CHECK, TEMPLATE, WRONG_CHECK, apply, edited
 
-pytestmark = pytest.mark.stored_data
-
 SETTINGS = "rosterd.toml"
 
 
@@ -35,6 +33,7 @@ def command(site, *options):
     return [*PROGRAM, "apply", str(site.public), "--settings", str(site.etc / SETTINGS), *options]
 
 
+@pytest.mark.stored_data
 def test_copy_of_the_folder_opens_no_secret(site, tmp_path):
     write(site.etc / "token", "secret 1", 0o640)
     write(tmp_path / "keys/own.key", "secret 2", 0o600)
@@ -65,6 +64,7 @@ def test_copy_of_the_folder_opens_no_secret(site, tmp_path):
     assert site.installed()["new.lst"] == (b"public", 0o100640)
 
 
+@pytest.mark.stored_data
 def test_key_under_a_new_name_replaces_the_old_one(site):
     old, new = (authority().issue("www.test") for _ in range(2))
     at = site.balancer.address, 8443
@@ -102,6 +102,7 @@ def test_key_under_a_new_name_replaces_the_old_one(site):
     assert [str(each) for each in kept.iterdir()] == [outcome["kept_in"]]
 
 
+@pytest.mark.stored_data
 def test_only_recorded_and_unchanged_files_of_a_covered_subfolder_are_deleted(site, tmp_path):
     names = ["top.lst", "lists/gone", "lists/changed", "lists/linked", "lists/deep/file", "pages/503"]
     for name in names:
@@ -139,6 +140,7 @@ def kill_before_verdict(site):
         process.send_signal(signal.SIGKILL)
 
 
+@pytest.mark.stored_data
 def test_next_run_takes_back_the_edit_of_a_killed_one(site):
     write(site.private / "keys/old", "secret")
     (site.etc / "link").symlink_to("keys/old")
@@ -152,7 +154,10 @@ def test_next_run_takes_back_the_edit_of_a_killed_one(site):
 
     assert apply(site, "--dry-run")["error"] is None
     assert site.installed() == left
+    for name in site.balancer.running_names():  # as the edit's check would in the end
+        site.balancer.haproxy.ask(f"set server nodes/{name} health down")
     assert "HAProxy serves with them" in apply(site)["error"]
+    assert site.balancer.get()[0] == 200
     assert (site.installed(), (site.etc / "link").is_symlink()) == (before, True)
     assert "/hold" not in site.balancer.haproxy.config.read_text()
 

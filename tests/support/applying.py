@@ -67,8 +67,8 @@ def apply(site: Edited, *options: str) -> Json:
 
 
 @contextmanager
-def edited(directory: Path) -> Iterator[Edited]:
-    """Run such a balancer with two web nodes."""
+def edited(directory: Path, webs: int = 2) -> Iterator[Edited]:
+    """Run such a balancer with this many web nodes."""
     if os.geteuid() != 0:
         pytest.skip("`rosterd apply` needs root")
     etc, public, private = (directory / name for name in ("etc", "public", "private"))
@@ -83,5 +83,5 @@ def edited(directory: Path) -> Iterator[Edited]:
         )
         shutil.copytree(etc, public, dirs_exist_ok=True)
         balancer.start()
-        balancer.wait_served(balancer.add_web(), balancer.add_web())
+        balancer.wait_served(*(balancer.add_web() for _ in range(webs)))
         yield Edited(balancer, etc, public, private)

@@ -107,6 +107,9 @@ def _print_table(rows: Sequence[tuple[str, ...]]) -> None:
 def print_balancers(answer: schema.Balancers) -> None:
     titles = tuple(title.upper() for title in BALANCER_TITLES)
     _print_table([titles, *(tuple(map(escaped, balancer_cells(row))) for row in answer["balancers"])])
+    for row in answer["balancers"]:
+        if applied := row.get("applied"):
+            _print_line(f"{row['name']}: files {applied['digest']}, applied by {applied['by']} at {applied['at']}")
     for difference in answer["differences"]:
         _print_line(f"! {difference['text']}")
 

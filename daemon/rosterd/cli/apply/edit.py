@@ -97,13 +97,13 @@ def _read(folder: Path, name: Path) -> File:
     except OSError as error:
         raise OSError(error.errno, error.strerror, str(path)) from None
     rights = rights_of(path, Rights(PUBLIC_MODE))
-    return File(content, rights, not rights.mode & stat.S_IROTH or _lies_hidden(path, folder))
+    return File(content, rights, not rights.mode & stat.S_IROTH or _is_closed(path.resolve().parent, folder))
 
 
-def _lies_hidden(path: Path, folder: Path) -> bool:
-    """The folder itself and those above it do not count: a temporary folder is closed, whatever it holds."""
+def _is_closed(place: Path, folder: Path) -> bool:
+    """Return whether others cannot enter a place. `folder` and those above it do not count: it may be temporary."""
     top = folder.resolve()
-    own = (each for each in path.resolve().parents if not top.is_relative_to(each))
+    own = (each for each in (place, *place.parents) if not top.is_relative_to(each))
     return any(not each.stat().st_mode & stat.S_IXOTH for each in own if each.exists())
 
 
@@ -130,7 +130,7 @@ def changes_of(edit: Edit, folder: Path, group: int) -> list[Change]:
         else:
             must_hide = is_open and (is_secret or (isinstance(old, Link) and file.is_private))
         rights = Rights(PRIVATE_MODE, (0, group)) if must_hide else file.rights if file else Rights(PUBLIC_MODE)
-        is_private = not rights.mode & stat.S_IROTH or _lies_hidden((folder / name).parent / "file", folder)
+        is_private = not rights.mode & stat.S_IROTH or _is_closed((folder / name).parent.resolve(), folder)
         changes.append(Change(name, old, File(source.content, rights, is_private)))
     return changes
 

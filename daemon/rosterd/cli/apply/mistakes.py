@@ -57,7 +57,7 @@ def _mapped_names(proxies: Iterable[Proxy], paths: Mapping[str, Path]) -> Iterat
 
 
 def _values_in(file: Path) -> set[str]:
-    with suppress(OSError), file.open(errors="replace") as lines:
+    with suppress(OSError), file.open(encoding="utf-8-sig", errors="replace") as lines:
         entries = (line.split(None, 1) for line in lines)
         return {words[1].strip() for words in entries if len(words) == 2 and not words[0].startswith("#")}
     return set()

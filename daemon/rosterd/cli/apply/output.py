@@ -7,12 +7,15 @@ import shlex
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Final
 
 import click
 
 from rosterd.cli.apply.diff import diff_of
 from rosterd.cli.apply.edit import Change
 from rosterd.errors import EditRefused
+
+MAX_CAUSES: Final = 20
 
 
 @dataclass(slots=True)
@@ -54,8 +57,11 @@ class Outcome:
 def refuse(causes: Mapping[str, str], allowed: Collection[str]) -> None:
     """Raise `EditRefused` for the causes whose names the operator has not given to `--allow-down`."""
     if left := {name: cause for name, cause in causes.items() if name not in allowed}:
-        options = " ".join(f"--allow-down {shlex.quote(name)}" for name in left)
-        raise EditRefused("\n".join([*left.values(), f"correct the edit, or add {options} if you mean it"]))
+        shown = list(left)[:MAX_CAUSES]
+        more = [f"and {len(left) - len(shown)} more"] if len(left) > len(shown) else []
+        options = " ".join(f"--allow-down {shlex.quote(name)}" for name in shown)
+        remedy = f"correct the edit, or add {options} if you mean it"
+        raise EditRefused("\n".join([*(left[name] for name in shown), *more, remedy]))
 
 
 def in_words(error: BaseException) -> str:

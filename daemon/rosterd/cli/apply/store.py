@@ -32,6 +32,8 @@ from rosterd.system.stored_json import StoredJson
 
 KEPT_DAYS: Final = 30
 _DAY_S: Final = 86_400
+_MAX_SAVED_SERVERS: Final = 100
+"""Of each backend. The others come back by their own checks."""
 
 
 class Unjudged(NamedTuple):
@@ -54,10 +56,14 @@ class Store:
     def create(self) -> None:
         """Make the folders. Whoever may write into them could have root install any file."""
         for path, mode in ((self._root.parent, 0o755), (self._root, 0o700)):
-            with suppress(FileExistsError):
-                path.mkdir(mode)
-                path.chmod(mode)
-                flush(path.parent)
+            try:
+                with suppress(FileExistsError):
+                    path.mkdir(mode)
+                    path.chmod(mode)
+                    flush(path.parent)
+            except OSError as error:
+                remedy = f"`rosterd apply` keeps its own files there, so {path.parent} has to be writable"
+                raise EditRefused(f"{path} cannot be made ({error.strerror}): {remedy}") from None
             found = path.lstat()
             if not stat.S_ISDIR(found.st_mode) or found.st_uid != 0 or stat.S_IMODE(found.st_mode) & 0o777 & ~mode:
                 raise EditRefused(f"{path} has to be a folder of root with the mode {mode:o}: correct or remove it")
@@ -143,9 +149,6 @@ class Store:
             changes.append(Change(name, old, now if isinstance(now, File) else None))
         before = {name: [ServerHealth(**each) for each in servers] for name, servers in found["served"].items()}
         return Unjudged(changes, touched, Path(found["runtime_socket"]), before)
-
-
-_MAX_SAVED_SERVERS: Final = 100
 
 
 def _first_serving(servers: Sequence[ServerHealth]) -> list[dict[str, object]]:

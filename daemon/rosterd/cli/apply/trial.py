@@ -147,7 +147,7 @@ class Trial:
             moved_check=shared_address.moved_check(self.keepalived, checked.revision.listeners, read_addresses()),
             matches={each.name: dict(each.match) for each in loaded.services if each.match},
             config_file=str(loaded.proxy.config_file),
-            routes=routes_in(checked.text, loaded.proxy.config_file),
+            routes=routes_in(checked.text if self.changes else "", loaded.proxy.config_file),
             witnesses=sorted(witness_backends(checked.text)),
             servers=servers,
         )
