@@ -13,7 +13,7 @@ from rosterd.members.flap_damping import Penalties
 from rosterd.members.table import Table
 from rosterd.model import Action, Address, Endpoint, Member, Running, RunningServer, ServerKey
 from rosterd.model.backend_facts import BackendFacts
-from rosterd.model.changed_files import ChangedFile, RequestedReloads
+from rosterd.model.changed_files import ChangedFile, RequestedReloads, RunTimeCount
 from rosterd.model.fingerprint import Generation
 from rosterd.model.member import BlockedUdp, HostProblem, MissingNode
 from rosterd.model.plan import Planned
@@ -137,6 +137,7 @@ class Report:
     """The Serf name of the local agent; empty until it has responded."""
     settings_digest: str = ""
     changed_files: tuple[ChangedFile, ...] = ()
+    run_time_entries: tuple[RunTimeCount, ...] = ()
     requested_reloads: RequestedReloads = field(default_factory=RequestedReloads)
     blocked_udp: BlockedUdp | None = None
     message_error: str = ""

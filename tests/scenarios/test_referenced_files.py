@@ -8,6 +8,7 @@ import ssl
 import subprocess
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 
@@ -31,6 +32,11 @@ TEMPLATE = """\
 %s
 {%% endblock %%}
 """
+
+
+def host_name(number):
+    """Return a line that only a reload can put into a list of addresses. The resolver reads it as 10.0.0.N."""
+    return f"10.{number}"
 
 
 class Site(Balancer):
@@ -105,14 +111,14 @@ def site(tmp_path_factory):
 
 
 @contextmanager
-def rewriting(path, every_s, longest_s=200):
+def rewriting(path, every_s, longest_s=200, first_line="10.0.0.{}".format):
     """Rewrite a list in place, slowly, with OLD as its last line."""
     done = threading.Event()
 
     def rewrite():
         for number in range(int(longest_s / every_s)):
             with path.open("w") as file:
-                file.write(f"10.0.{number // 250}.{number % 250}\n")
+                file.write(f"{first_line(number % 250)}\n")
                 file.flush()
                 done.wait(every_s / 2)
                 file.write(f"{NEW}\n{OLD}\n")
@@ -128,7 +134,7 @@ def rewriting(path, every_s, longest_s=200):
         thread.join()
 
 
-def test_changed_list_is_loaded_once_a_minute_or_on_request(site):
+def test_changed_list_applies_without_a_reload(site):
     site.serve()
     with site.traffic():
         worker = site.worker
@@ -140,7 +146,7 @@ def test_changed_list_is_loaded_once_a_minute_or_on_request(site):
             file.write(f"{NEW}\n")
             file.flush()
             site.changed_file("writer")
-            assert site.daemon.command("reload", "--timeout", "1").returncode == 1
+            assert site.daemon.command("reload", "--if-changed", "--timeout", "1").returncode == 1
             assert site.worker == worker
             file.write(f"{OLD}\n")
         site.wait_blocked(NEW)
@@ -152,7 +158,18 @@ def test_changed_list_is_loaded_once_a_minute_or_on_request(site):
         (site.lists / "link").replace(site.list)
         site.wait_blocked(THIRD)
 
-        replace(target, f"{OLD}\n")
+        replace(target, f"{NEW}\n")
+        assert site.daemon.command("reload", "--if-changed").returncode == 0
+        assert (site.blocks(NEW), site.blocks(THIRD), site.worker) == (True, False, worker)
+        assert len(site.daemon.events("list.updated")) == 3
+
+
+def test_list_that_needs_a_reload_is_loaded_once_a_minute_or_on_request(site):
+    site.serve()
+    with site.traffic():
+        replace(site.list, f"{NEW}\n{host_name(1)}\n")
+        site.wait_blocked(NEW)
+        replace(site.list, f"{OLD}\n{host_name(2)}\n")
         site.until(lambda: (site.changed_file("minute")["due_in_s"] or 0) > 5, "the list to wait for the minute")
         assert str(site.list) in site.daemon.command("status").stdout
         site.wait_served(site.add_web())
@@ -160,6 +177,50 @@ def test_changed_list_is_loaded_once_a_minute_or_on_request(site):
         assert site.daemon.command("reload").returncode == 0
         assert site.daemon.status()["changed_files"] == []
         site.wait_blocked(OLD)
+
+
+def test_first_half_of_a_list_that_is_written_in_two_steps_does_not_apply(site):
+    site.serve()
+    site.list.write_text(f"{NEW}\n")
+    site.changed_file("just changed")
+    site.append(OLD)
+    site.wait_blocked(NEW)
+    assert [each["changes"] for each in site.daemon.events("list.updated")] == [1]
+
+
+def test_map_waits_for_the_edit_that_adds_its_backend(site):
+    routes = site.lists / "routes.map"
+    routes.write_text("")
+    rule = f"    use_backend %[path,map_str({routes})] if {{ path,map_str({routes}) -m found }}"
+    site.set_template(in_frontend=rule)
+    site.serve()
+    worker = site.worker
+    with site.template.open("a") as template:
+        template.write("{% block sections %}\nbackend added\n")
+        template.flush()
+        replace(routes, "/added added\n")
+        site.changed_file("another change")
+        assert "/added" not in site.haproxy.ask(f"show map {routes}")
+        template.write("    http-request deny\n{% endblock %}\n")
+    site.wait_other_worker(worker)
+    assert (site.blocks(NEW, "/added"), site.daemon.events("list.updated")) == (True, [])
+
+
+def test_request_ends_although_the_list_keeps_growing(site):
+    def grow():
+        for number in range(400):
+            site.append(f"10.0.{number // 250}.{number % 250}")
+            if done.wait(0.15):
+                return
+
+    site.serve()
+    worker, done = site.worker, threading.Event()
+    with ThreadPoolExecutor() as pool:
+        pool.submit(grow)
+        site.append(NEW)
+        answer = site.daemon.command("reload", "--if-changed", "--timeout", "30")
+        done.set()
+    assert (answer.returncode, site.blocks(NEW), site.worker) == (0, True, worker)
 
 
 def test_rejected_list_holds_up_no_join_edit_or_restart(site):
@@ -210,6 +271,7 @@ def test_changes_while_the_daemon_is_stopped(site):
     replace(site.list, f"{NEW}\n")
     site.daemon.start()
     site.wait_blocked(NEW)
+    assert (site.blocks(OLD), site.worker) == (False, worker)
 
     site.daemon.end()
     site.kill_haproxy()
@@ -246,7 +308,9 @@ def test_changed_list_ends_no_old_worker(tmp_path_factory):
         with socket.create_connection((site.address, site.haproxy.port)) as client:
             client.sendall(b"POST /delay HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n")
             assert site.daemon.command("reload").returncode == 0
-            replace(site.list, f"{NEW}\n")
+            replace(site.list, f"{THIRD}\n")
+            site.wait_blocked(THIRD)
+            replace(site.list, f"{NEW}\n{host_name(1)}\n")
             site.changed_file("old workers")
             site.wait_served(site.add_web())
             assert not site.blocks(NEW)
@@ -258,7 +322,6 @@ def test_no_reload_finds_half_of_a_list_that_is_rewritten_in_place(site):
     site.serve()
     with site.traffic(), rewriting(site.list, every_s=0.6):
         site.wait_blocked(NEW)
-        site.changed_file("minute")
         for _ in range(6):
             assert site.daemon.command("reload").returncode == 0
             assert site.blocks(OLD)
@@ -268,11 +331,11 @@ def test_no_reload_finds_half_of_a_list_that_is_rewritten_in_place(site):
 def test_list_that_grows_after_its_reload_is_repaired_once_a_minute(site):
     site.serve()
     with site.traffic():
-        site.list.write_text(f"{NEW}\n")
+        site.list.write_text(f"{NEW}\n{host_name(1)}\n")
         site.wait_blocked(NEW)
-        site.append(OLD)
+        site.append(f"{OLD}\n{host_name(2)}")
         site.wait_blocked(OLD)
-        site.append(THIRD)
+        site.append(f"{THIRD}\n{host_name(3)}")
         site.changed_file("minute")
         assert not site.blocks(THIRD)
 
@@ -443,7 +506,7 @@ def test_list_that_hangs_is_rejected(site):
 def test_list_that_is_rewritten_each_second_reloads_once_a_minute(site):
     site.serve()
     mark = site.daemon.mark()
-    with site.traffic(rate=20), rewriting(site.list, every_s=1.0):
+    with site.traffic(rate=20), rewriting(site.list, every_s=1.0, first_line=host_name):
         site.daemon.wait_event("proxy.reloaded", mark)
         first_at = time.monotonic()
 

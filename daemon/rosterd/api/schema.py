@@ -403,11 +403,21 @@ class ChangedFile(TypedDict):
     file: str
     """The file, as the configuration names it."""
     rejected: bool
-    """Whether HAProxy cannot use the file. If false, the file waits for a reload."""
+    """Whether HAProxy cannot use the file. If false, the file waits to be applied."""
     reason: str
     """HAProxy's error, or what the reload waits for."""
     due_in_s: float | None
     """Time until the reload; null if that is not known."""
+
+
+class RunTimeEntries(TypedDict):
+    """A list or a map whose entries in HAProxy differ from its file, or that is too large to tell."""
+
+    file: str
+    """The file, as the configuration names it."""
+    count: int | None
+    """Entries that a tool or a rule has added, changed or deleted, counted within the last minute. Null for a list of
+    more than 200,000 entries, of which a reload keeps none."""
 
 
 class RequestedReloads(TypedDict):
@@ -1259,7 +1269,9 @@ class Facts(TypedDict):
     last_reload: LastReload | None
     """The last reload that was attempted; null before the first."""
     changed_files: list[ChangedFile]
-    """Files that wait for a reload, or that HAProxy rejects; empty unless `reload.watch_files` is set."""
+    """Files that wait to be applied, or that HAProxy rejects; empty unless `reload.watch_files` is set."""
+    run_time_entries: list[RunTimeEntries]
+    """Lists and maps with entries that a reload keeps and a restart drops; empty unless `reload.watch_files` is set."""
     requested_reloads: RequestedReloads
     """What became of `rosterd reload`."""
     blocked_udp: BlockedUdp | None

@@ -611,6 +611,7 @@ def status_frame(
         "reloads_failed": report.reloads_failed,
         "last_reload": _last_reload(report),
         "changed_files": [_changed_file(report, each) for each in report.changed_files],
+        "run_time_entries": [{"file": each.name, "count": each.entries} for each in report.run_time_entries],
         "requested_reloads": _requested_reloads(report.requested_reloads),
         "blocked_udp": _blocked_udp(report),
         "message_error": report.message_error,

@@ -552,6 +552,12 @@ def _last_attempt(last: schema.LastReload | None) -> str:
     return f", last {duration(last['age_s'])} ago{outcome}"
 
 
+def _run_time_entries(row: schema.RunTimeEntries) -> str:
+    if row["count"] is None:
+        return f"{row['file']}: too large for a reload to keep its run-time entries"
+    return f"{row['file']}: {row['count']:,} run-time {'entry' if row['count'] == 1 else 'entries'}, lost at a restart"
+
+
 def details_of(status: schema.Facts) -> Iterator[tuple[str, str]]:
     """Yield the state of the balancer's own parts, each with a title."""
     agent = status["agent"]
@@ -561,6 +567,7 @@ def details_of(status: schema.Facts) -> Iterator[tuple[str, str]]:
     yield from (("Old worker", _old_worker(worker)) for worker in proxy.get("old_workers") or ())
     yield "Reloads", f"{status['reloads']} done, {status['reloads_failed']} failed{_last_attempt(last)}"
     yield "Config", _configuration(status)
+    yield from (("List", _run_time_entries(row)) for row in status.get("run_time_entries", ()))
     if certificates := _certificates(status):
         yield "HTTPS", certificates
     yield from acme_wording.details(status.get("acme"))

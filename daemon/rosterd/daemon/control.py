@@ -138,6 +138,7 @@ class Control:
             reloads_failed=loop.reloads.failed,
             last_reload=loop.reloads.last,
             changed_files=loop.file_reloads.changed_files(),
+            run_time_entries=loop.entry_counts.counts(),
             requested_reloads=loop.file_reloads.requested_reloads(),
         )
 

@@ -16,6 +16,14 @@ class ChangedFile:
 
 
 @dataclass(frozen=True, slots=True)
+class RunTimeCount:
+    """How many entries of a list differ from its file; None if the list is too large for a reload to keep them."""
+
+    name: str
+    entries: int | None
+
+
+@dataclass(frozen=True, slots=True)
 class RequestedReloads:
     """The requests of `rosterd reload`, counted. `outcome` and `error` are those of the last one that was answered."""
 

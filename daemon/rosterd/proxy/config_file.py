@@ -86,6 +86,7 @@ class ConfigFile:
         self._pending = self._target.with_name(f".{self._target.name}.pending")
         self._rejected = self._target.with_name(f"{self._target.name}.rejected")
         self._edited = self._target.with_name(f"{self._target.name}.edited")
+        self._aside = self._target.with_name(f"{self._target.name}.aside")
         self._inherited: str | None = None
         """rosterd's own content from before this process, while the file could not be given a notice."""
         self._marked: str | None = None
@@ -143,7 +144,7 @@ class ConfigFile:
         with contextlib.suppress(ConfigFileError):  # the next write adds the notice
             self._renew_notice()
         self._read_kept_edit()
-        copies = (self.good, self._rejected, self._edited)
+        copies = (self.good, self._rejected, self._edited, self._aside)
         for path in (self._target, *copies, self._hosts, self.server_state, self._counters):
             with contextlib.suppress(ConfigFileError):  # such as on a read-only disk; the next write replaces it
                 self.discard(place_beside(path))
@@ -165,6 +166,13 @@ class ConfigFile:
         if self.reads_counters(text) and not stamp_of(self._counters):  # HAProxy warns of a missing file
             self.write_counters("")
         return self._write_beside(self._target, self._content_for(text))
+
+    def write_aside(self, text: str) -> Path:
+        """Write `text` only for a check, to another place than a candidate's, and return where."""
+        return self._write_beside(self._aside, self._content_for(text))
+
+    def discard_aside(self) -> None:
+        self.discard(place_beside(self._aside))
 
     def _content_for(self, text: str) -> str:
         return text if self.template is None else with_notice(text, str(self.template))

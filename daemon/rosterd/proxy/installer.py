@@ -327,6 +327,15 @@ class Installer:
 
         return await self.referenced.try_with_copies(text, check_once)
 
+    async def check_aside(self, text: str) -> None:
+        """Check `text` as it is. Unlike all other calls, this may run beside another. Raises as `check` does."""
+        seen_by = self.master.process_context()
+        try:
+            path = await _to_its_end(partial(self.file.write_aside, text))
+            await self._checker.check(path, shown_as=self.file.path, directory=seen_by and seen_by.directory)
+        finally:
+            self.file.discard_aside()
+
     async def _check_candidate(self, text: str) -> Passed:
         async with self._candidate(text) as candidate:
             return await self._check(candidate, text)

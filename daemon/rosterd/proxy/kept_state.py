@@ -7,6 +7,7 @@
 | a static server's weight | the server state file | drops it | `kept_servers` |
 | a static server's address and port | the configuration file, for this reload alone | drops them | `kept_servers` |
 | the tables of `stick` rules | HAProxy's `peers`, in neither step | keeps them | `config_text/kept_tables` |
+| the run-time entries of lists and maps | the runtime API, after the reload | drops them | `lists/run_time_entries` |
 | counters | `stats-file` | keeps them | `kept_counters` |
 
 A member's state is in its line: see `reconcile/manual`. The replacement of a container has `takeover` instead.
@@ -18,13 +19,14 @@ that has to fail its check again. Only an address that cannot be written fails t
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Container, Mapping
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from dataclasses import dataclass
 
 from rosterd.model import RunningServer, ServerKey
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.kept_counters import kept_counters
 from rosterd.proxy.kept_servers import LastState, ReloadContext, kept_servers
+from rosterd.proxy.lists.run_time_entries import ReadEntries, RunTimeEntries
 from rosterd.proxy.name_lookups import NameLookups
 from rosterd.proxy.reload import Master, ReloadProof
 from rosterd.proxy.runtime_api.master import Processes
@@ -35,6 +37,7 @@ class Kept:
     """What `read_before` has found in the old worker."""
 
     servers: LastState
+    entries: ReadEntries | None
 
 
 class KeptState:
@@ -49,6 +52,8 @@ class KeptState:
         """Drop what was set on the socket, as the table says."""
         self.warm: Container[ServerKey] | None = None
         """Only in a follow-up reload: the servers whose `slowstart` it ends."""
+        self.entries: RunTimeEntries | None = None
+        """Set by the loop, which has the runtime socket."""
         self.lookups = NameLookups()
         self._master = master
         self._file = file
@@ -60,11 +65,17 @@ class KeptState:
         The end of the block removes what was written for that reload, also if it has failed.
         """
         context = ReloadContext(running_text, self.members, self.polled, self.lookups, self.warm, self.from_files)
+        reading: AbstractAsyncContextManager[ReadEntries | None] = nullcontext()
+        if self.entries is not None and processes.workers and not self.from_files:
+            reading = self.entries.read_before(processes.workers[0].pid, running_text, text)
         async with (
             kept_servers(self._master, self._file, processes, text, context) as servers,
             kept_counters(self._master, self._file, processes, text),
+            reading as entries,
         ):
-            yield Kept(servers)
+            yield Kept(servers, entries)
 
     async def restore_after(self, kept: Kept, proof: ReloadProof) -> None:
         """Give the proven worker what it could not read at its start. Call this within the block of `read_before`."""
+        if self.entries is not None and kept.entries is not None:
+            await self.entries.restore_after(kept.entries, proof.worker_pid)

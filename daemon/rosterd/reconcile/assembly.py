@@ -14,12 +14,15 @@ from rosterd.config.rendering.incremental_renderer import IncrementalRenderer
 from rosterd.model import ServerKey
 from rosterd.proxy.config_text.diagnostics import KnownWarnings
 from rosterd.proxy.installer import Installer
+from rosterd.proxy.lists.run_time_entries import RunTimeEntries
 from rosterd.proxy.own_check import OwnCheck, passes, passes_exactly
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.apply.config_writer import ConfigWriter
 from rosterd.reconcile.apply.debounced_reload import DebouncedReload
+from rosterd.reconcile.apply.entry_counts import EntryCounts
 from rosterd.reconcile.apply.file_reloads import FileReloads
 from rosterd.reconcile.apply.follow_up_reloads import FollowUpReloads
+from rosterd.reconcile.apply.list_updates import ListUpdates
 from rosterd.reconcile.apply.reloader import Reloader
 from rosterd.reconcile.apply.runtime_updater import RuntimeUpdater
 from rosterd.reconcile.apply.server_updater import ServerUpdater
@@ -140,7 +143,8 @@ class ControlLoop:
     def watchers(self) -> tuple[Callable[[], Coroutine[Any, Any, None]], ...]:
         """The tasks that wake the loop when one of its inputs changes. Each runs until it is cancelled."""
         wake = partial(self.wakeup.wake, "file")
-        return partial(self._deps.edits.run, wake), partial(self.file_reloads.run, wake), *self.weighting.watchers
+        of_files = self._deps.edits.run, self.file_reloads.run, self.list_updates.run
+        return *(partial(run, wake) for run in of_files), self.entry_counts.run, *self.weighting.watchers
 
     def _reload_limits(self) -> ReloadSettings:
         """Return the limits of reloads. Those of an edit apply only once it is proven."""
@@ -328,8 +332,19 @@ class ControlLoop:
             metrics=self._metrics,
             clock=clock,
         )
+        installer.kept.entries = RunTimeEntries(installer.referenced, deps.runtime)
+        self.list_updates = ListUpdates(
+            tracker=installer.referenced,
+            edits=deps.edits,
+            runtime=deps.runtime,
+            check=installer.check_aside,
+            clock=clock,
+        )
+        self.entry_counts = EntryCounts(installer.referenced, deps.runtime, clock)
         self.file_reloads = FileReloads(
             tracker=installer.referenced,
+            lists=self.list_updates,
+            counts=self.entry_counts,
             disk=self.disk,
             writer=self.writer,
             worker_limit=self.worker_limit,

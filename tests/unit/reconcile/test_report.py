@@ -81,6 +81,7 @@ class TestStatus:
             "blocked_udp": None,
             "message_error": "",
             "changed_files": [],
+            "run_time_entries": [],
             "requested_reloads": {"received": 0, "answered": 0, "outcome": "", "error": "", "obstacle": ""},
             "deploys": [],
             "ready": True,

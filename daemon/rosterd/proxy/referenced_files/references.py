@@ -152,6 +152,11 @@ def _names_in(words: Sequence[str]) -> Iterator[tuple[str, str]]:
             yield ("map" if found[0].startswith(",map") else "jwt_verify"), found[1] or found[2] or found[3]
 
 
+def written_lists(text: str) -> frozenset[str]:
+    """Return the names of the lists and maps that the rules of a configuration write."""
+    return frozenset(_LIST_ACTION.findall(text))
+
+
 def with_copies(text: str, copies: Mapping[str, str]) -> str:
     """Return the configuration with the path of a copy in place of each of these names.
 

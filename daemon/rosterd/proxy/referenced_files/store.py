@@ -43,9 +43,13 @@ class Store:
         self._record = StoredJson(self.record_path, _record_in)
 
     def copy_path(self, name: str, digest: str) -> Path:
-        name_digest = blake2b(name.encode(errors="surrogateescape"), digest_size=4).hexdigest()
         readable = re.sub(r"[^A-Za-z0-9._-]", "_", Path(name).name)[-100:]
-        return self._folder / f"{name_digest}-{digest}-{readable}"
+        return Path(f"{self.copy_prefix(name)}{digest}-{readable}")
+
+    def copy_prefix(self, name: str) -> str:
+        """Return what the paths of all copies of this file begin with."""
+        name_digest = blake2b(name.encode(errors="surrogateescape"), digest_size=4).hexdigest()
+        return f"{self._folder / name_digest}-"
 
     def keep(self, reference: Reference, digest: str, contents: Mapping[Path, bytes]) -> None:
         """Copy a file, and those beside it that HAProxy finds by their suffixes. Raises OSError."""

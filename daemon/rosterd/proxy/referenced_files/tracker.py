@@ -12,8 +12,8 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -23,11 +23,11 @@ import structlog
 
 from rosterd.errors import ConfigRefused
 from rosterd.proxy.config_text.without_values import refusal_without_values
-from rosterd.proxy.referenced_files.references import Reference, copies_in, with_copies
+from rosterd.proxy.referenced_files.references import Kind, Reference, copies_in, with_copies, without_copies
 from rosterd.proxy.referenced_files.store import Record, Store, digest_of_copy
 from rosterd.proxy.referenced_files.versions import ABSENT, Readers, Version, is_same_file, read_version, state_of
 from rosterd.system.file_reader import FilesHang
-from rosterd.system.files import Stamp
+from rosterd.system.files import Stamp, read_regular, stamp_of
 from rosterd.system.settling import QUIET_S
 from rosterd.system.state_writer import StateWriters
 
@@ -69,13 +69,17 @@ class FileTracker:
         self.needs_check = False
         """Whether the configuration file may name a file that HAProxy rejects, or a copy that it no longer needs."""
         self.readers = readers or Readers()
+        self.changing_worker = asyncio.Lock()
+        """Held during a reload, and while the runtime API changes a list."""
         self._store = store
         self._find = find
         self._text: str | None = None
         self._reloading: Mapping[str, Reference] = {}
         self._at_last_reload: Mapping[str, Version] = {}
         self._reads = 0
-        """The number of reads in progress, whose copies no version names yet."""
+        """The number of reads and updates in progress, which need copies that no version may name."""
+        self._unsure: dict[str, tuple[str, ...]] = {}
+        """The digests of which the worker has one, or a mix, for lists that have changed while it got them."""
         self._worker = 0
         self._examined: set[str] = set()
         """The files for which it is settled whether the worker's content is known."""
@@ -88,9 +92,14 @@ class FileTracker:
     # --- what is on disk -------------------------------------------------------------------------------------------
 
     @property
+    def text(self) -> str:
+        """The configuration file, as it was last tracked."""
+        return self._text or ""
+
+    @property
     def copies_in_use(self) -> Mapping[str, str]:
         """The paths of the copies that the configuration file has in place of files."""
-        return copies_in(self._text or "")
+        return copies_in(self.text)
 
     def set_watching(self, *, is_on: bool) -> None:
         if is_on != self.is_watching:
@@ -99,6 +108,9 @@ class FileTracker:
             self.versions.clear()  # they are read again, now with copies
             self.rejections.clear()
             self.needs_check = bool(self.copies_in_use)
+
+    async def references_of(self, text: str) -> Mapping[str, Reference]:
+        return await self._find(text)
 
     async def track(self, text: str) -> None:
         """Follow the files of this text of the configuration file."""
@@ -115,9 +127,14 @@ class FileTracker:
 
     async def read(self, reference: Reference, is_complete: Callable[[Version], bool]) -> bool:
         """Bring a file's version up to date; False if a writer is at work, for instance by `is_complete`."""
+        with self.holding_copies():
+            return await self._read(reference, is_complete)
+
+    @contextmanager
+    def holding_copies(self) -> Iterator[None]:
         self._reads += 1
         try:
-            return await self._read(reference, is_complete)
+            yield
         finally:
             self._reads -= 1
 
@@ -133,6 +150,8 @@ class FileTracker:
             if not is_complete(version):
                 return False
         self.versions[name] = version
+        if len(unsure := self._unsure.get(name, ())) == 1:  # this is what it has changed to
+            self._unsure[name] = (*unsure, version.digest)
         if name in self.rejections or (name in self._examined and self._differs(name)):
             self.needs_check = True
         return True
@@ -181,8 +200,9 @@ class FileTracker:
 
         def remove_others() -> None:
             digests = [*self._record.good.items(), *((name, each.digest) for name, each in dict(self.versions).items())]
+            digests += ((name, digest) for name, some in dict(self._unsure).items() for digest in some)
             needed = {self._store.copy_path(name, digest) for name, digest in digests}
-            needed.update(map(Path, copies_in(self._text or "").values()))
+            needed.update(map(Path, copies_in(self.text).values()))
             self._store.prune(needed)
 
         if not (self._reloading or self._reads):
@@ -190,6 +210,23 @@ class FileTracker:
                 await self.readers.run("", remove_others)
             except FilesHang as error:
                 self._log_copy_error(error)
+
+    async def content_of(self, reference: Reference, digest: str) -> bytes:
+        """Return a version of a list: from its copy, or from the file if that still has it. Raises OSError."""
+        version = self.versions.get(reference.name, Version())
+        copy = self.copy_of(reference.name, digest)
+
+        def read() -> bytes:
+            path = Path(copy or reference.path)
+            content = read_regular(path, path.stat().st_size)
+            if not copy and (digest, stamp_of(path)) != (version.digest, version.stamp):
+                raise FileNotFoundError("there is no copy of that content")
+            return content
+
+        try:
+            return await self.readers.run(reference.name, read)
+        except FilesHang as error:
+            raise TimeoutError(str(error)) from None
 
     # --- what the worker has ---------------------------------------------------------------------------------------
 
@@ -227,6 +264,45 @@ class FileTracker:
         version = self.versions[name]
         return bool(version.obstacle) or (rejection is not None and rejection.stamp == version.stamp)
 
+    def contents_in(self, pid: int, name: str) -> tuple[str, ...]:
+        """Return the digest of the worker's content of a list; several if it may have any, none if that is unknown."""
+        if pid != self._worker or name not in self._examined:
+            return ()
+        if name in self._record.loaded:
+            return (self._record.loaded[name],)
+        return () if name in self.torn - self.grown else self._unsure.get(name, ())
+
+    def loaded_before_reload(self, pid: int, name: str, started_at: float) -> tuple[str, ...]:
+        """Return what `contents_in` does, also if `learn_worker` has not been asked yet, as in the first pass."""
+        record = self._record
+        version = self.versions.get(name)
+        if known := self.contents_in(pid, name):
+            return known
+        if record.pid == pid and started_at <= record.at and name in record.loaded:
+            return (record.loaded[name],)
+        return (version.digest,) if version is not None and version.changed_at < started_at else ()
+
+    def last_good(self, name: str) -> str:
+        """Return the digest of the last content that any worker has loaded."""
+        return self._record.good.get(name, ABSENT)
+
+    @asynccontextmanager
+    async def sending(self, pid: int, name: str, digest: str) -> AsyncIterator[None]:
+        """Note that the block gives the worker this content of a list. If that fails, it may have a part of it."""
+        before = self.contents_in(pid, name)
+        try:
+            yield
+        except Exception:
+            if pid == self._worker:
+                self._unsure[name] = (*before, digest)
+                others = {other: each for other, each in self._record.loaded.items() if other != name}
+                await self._note_loaded(pid, others, self.references)
+            raise
+        if pid == self._worker:
+            self._unsure.pop(name, None)
+            await self._note_loaded(pid, {**self._record.loaded, name: digest}, self.references)
+            self.needs_check &= bool(self.changed or self.rejections or self.copies_in_use)
+
     def knows_worker(self, pid: int) -> bool:
         return pid == self._worker and self._examined >= self.versions.keys() & self.references.keys()
 
@@ -239,9 +315,10 @@ class FileTracker:
         if pid != self._worker:
             self._worker = pid
             self._examined = set()
+            self._unsure = {}
         is_recorded = record.pid == pid and started_at <= record.at
         loaded = dict(record.loaded) if is_recorded else {}
-        copies = copies_in(self._text or "")
+        copies = copies_in(self.text)
         for name in (self.versions.keys() & self.references.keys()) - self._examined:
             version = self.versions[name]
             self._examined.add(name)
@@ -289,6 +366,10 @@ class FileTracker:
         self._examined = set(references)
         self.torn = frozenset(torn)
         self._at_last_reload = versions
+        self._unsure = {
+            name: tuple(dict.fromkeys((versions[name].digest, self.versions.get(name, versions[name]).digest)))
+            for name in references.keys() & versions.keys() - loaded.keys()
+        }
         await self._note_loaded(pid, loaded, references)
         await self.track(text)
 
@@ -329,8 +410,8 @@ class FileTracker:
         latest = {name: versions[name].digest for name in unsteady & versions.keys()}
         first: ConfigRefused | None = None
         while True:
-            good = {name: self._record.good.get(name, ABSENT) for name in rejections}
-            copies = {name: copy for name, digest in (latest | good).items() if (copy := self._copy(name, digest))}
+            good = {name: self.last_good(name) for name in rejections}
+            copies = {name: copy for name, digest in (latest | good).items() if (copy := self.copy_of(name, digest))}
             try:
                 result = await attempt(with_copies(text, copies))
             except ConfigRefused as refusal:
@@ -347,6 +428,13 @@ class FileTracker:
             else:
                 self._set_rejections(rejections)
                 return result
+
+    def text_with(self, digests: Mapping[str, str]) -> str:
+        """Return the configuration with copies of these contents, in which no other file can be at fault."""
+        lists = (name for name, each in self.references.items() if each.kind is Kind.LIST)
+        good = {name: self.last_good(name) for name in (*lists, *self._replaceable())}
+        copies = {name: copy for name, digest in {**good, **digests}.items() if (copy := self.copy_of(name, digest))}
+        return with_copies(without_copies(self.text), copies)
 
     def reject_changed(self, error: str, *, at_start: bool, if_named: bool = False) -> None:
         """Blame an error on the changed files that it names, or else on all of them unless `if_named`."""
@@ -377,14 +465,17 @@ class FileTracker:
         found = []
         for name, digest in self._record.good.items():
             may_differ = name in self.being_written or self.versions.get(name, Version()).digest != digest
-            if may_differ and self._copy(name, digest):
+            if may_differ and self.copy_of(name, digest):
                 found.append(name)
         return found
 
-    def _copy(self, name: str, digest: str) -> str:
+    def copy_of(self, name: str, digest: str) -> str:
         """Return the path of a copy; empty if there is none."""
         path = self._store.copy_path(name, digest)
         return str(path) if os.access(path, os.R_OK) else ""
+
+    def copy_prefix(self, name: str) -> str:
+        return self._store.copy_prefix(name)
 
     async def _await_files(self, text: str, error: str, since: float) -> None:
         references = await self._find(text)

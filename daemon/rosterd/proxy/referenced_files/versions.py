@@ -41,6 +41,8 @@ class Version:
     size: int = 0
     origin: Stamp = ()
     """The stamp of the earliest version from which appends alone have led to this one."""
+    entries: int = 0
+    """About how many entries a list has."""
 
     def has_grown_from(self, earlier: Version) -> bool:
         return self.origin == earlier.origin and self.size > earlier.size
@@ -115,7 +117,14 @@ def read_version(
         beginning = {**contents, reference.path: content[: known.size]}
         if _digest_of(beginning) == known.digest:
             origin = known.origin
-    return Version(before, digest, changed_at, size=len(content), origin=origin)
+    entries = entries_in(content) if reference.kind is Kind.LIST else 0
+    return Version(before, digest, changed_at, size=len(content), origin=origin, entries=entries)
+
+
+def entries_in(content: bytes) -> int:
+    """Return about how many entries a list has, without parsing it."""
+    others = content.count(b"\n#") + content.count(b"\n\n") + content.startswith((b"#", b"\n"))
+    return content.count(b"\n") - others
 
 
 def _digest_of(contents: Mapping[Path, bytes]) -> str:

@@ -3,6 +3,8 @@
 Such a reload changes no line of the configuration, so it is no part of a plan. It comes after a pass that has nothing
 else to send, and while it waits, all other changes go on. Any other reload loads the files too.
 
+Lists and maps mostly need no reload: `list_updates.py` says which ones it takes.
+
 Files cause one reload a minute. If that may have found half of a file, one more follows within the minute: the repair.
 """
 
@@ -24,6 +26,8 @@ from rosterd.proxy.referenced_files.watch import FileWatch
 from rosterd.proxy.runtime_api.worker import SHOW_INFO, max_age_s
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.reconcile.apply.config_writer import ConfigWriter
+from rosterd.reconcile.apply.entry_counts import EntryCounts
+from rosterd.reconcile.apply.list_updates import ListUpdates
 from rosterd.reconcile.apply.worker_limit import WorkerLimit
 from rosterd.reconcile.config_on_disk import ConfigOnDisk
 from rosterd.reconcile.debounce import Debounce, DebounceTimes
@@ -40,14 +44,18 @@ MAX_CHECK_GAP_S: Final = 30.0
 CHECK_GAP_FACTOR: Final = 10
 """The pause after a check of changed files, as a multiple of its duration. A large list takes HAProxy seconds."""
 
+_OTHER_CHANGE: Final = "another change is being applied"
 
-@dataclass(frozen=True, slots=True)
+
+@dataclass(slots=True)
 class _Request:
     """A request of `rosterd reload`. `reloads` is the number of successful reloads before it."""
 
     is_forced: bool
     reloads: int
     from_files: bool
+    read_at: float | None = None
+    """When the files were first read for it."""
 
 
 class FileReloads:
@@ -55,6 +63,8 @@ class FileReloads:
         self,
         *,
         tracker: FileTracker,
+        lists: ListUpdates,
+        counts: EntryCounts,
         disk: ConfigOnDisk,
         writer: ConfigWriter,
         worker_limit: WorkerLimit,
@@ -66,6 +76,8 @@ class FileReloads:
     ) -> None:
         self._requests = RequestedReloads()
         self._tracker = tracker
+        self._lists = lists
+        self._counts = counts
         self._disk = disk
         self._writer = writer
         self._worker_limit = worker_limit
@@ -95,7 +107,7 @@ class FileReloads:
 
         def on_change(name: str) -> None:
             tracker = self._tracker
-            if name in tracker.loadable:
+            if name in self._to_reload:
                 self._debounce.request(self._clock())
                 if name in tracker.grown:
                     self._repair.request(self._clock())
@@ -124,6 +136,12 @@ class FileReloads:
         return min((at for at in times if at is not None and at > now), default=None)
 
     @property
+    def _to_reload(self) -> list[str]:
+        """The changed files that only a reload can load."""
+        pending = self._lists.pending
+        return [name for name in self._tracker.loadable if name not in pending]
+
+    @property
     def _reload_at(self) -> float | None:
         return min((at for at in (self._debounce.due_at, self._repair.due_at) if at is not None), default=None)
 
@@ -135,6 +153,8 @@ class FileReloads:
         tracker = self._tracker
         request = self._request
         await self._update_tracker(running)
+        self._lists.look(running and running.pid)
+        self._counts.look(running and running.pid)
         self._update_debounces()
         plan = None
         self._obstacle = ""
@@ -143,7 +163,7 @@ class FileReloads:
             if request is not None:
                 self._answer(self._requests.received, "failed", self._obstacle)
         elif not is_idle or self._edits.are_under_way:
-            self._obstacle = "another change is being applied"
+            self._obstacle = _OTHER_CHANGE
         elif request is not None:
             plan = await self._requested_reload(request, running)
         elif tracker.is_watching and self._reload_at is not None and self._reload_at <= self._clock():
@@ -177,17 +197,19 @@ class FileReloads:
     def _is_check_due(self) -> bool:
         """Return whether HAProxy may check the changed files now.
 
-        Not just before a reload, which checks them itself and would have to wait for this check.
+        Not just before a reload, which checks them itself and would have to wait for this check. Nor for lists alone
+        that are about to go in, which have a check of their own.
         """
         now = self._clock()
         reload_at = self._reload_at
         is_reload_near = reload_at is not None and now < reload_at <= now + PACE.debounce_s
-        return now >= self._next_check_at and not is_reload_near
+        only_lists_wait = bool(self._lists.pending) and not self._to_reload and not self._tracker.rejections
+        return now >= self._next_check_at and not is_reload_near and not only_lists_wait
 
     def _update_debounces(self) -> None:
         """Keep the times of the next reload and of the repair in step with the files."""
         tracker = self._tracker
-        loadable = tracker.loadable
+        loadable = self._to_reload
         now = self._clock()
         if not loadable:
             self._debounce.cancel()
@@ -249,11 +271,16 @@ class FileReloads:
         if unfinished := self._watch.unfinished:
             self._obstacle = f"{unfinished[0]} is still being written"
             return None
-        await tracker.read_all()
+        if request.read_at is None or not self._lists.pending:
+            await tracker.read_all()
         if not await self._learn_worker(running):
             return None
+        lacking = self._lacking_for(request, running)
+        if not request.is_forced and (pending := [name for name in self._lists.pending if name in lacking]):
+            self._obstacle = f"{pending[0]} is being applied"
+            return None
         has_reloaded = self._history.succeeded > request.reloads and not request.from_files  # others keep everything
-        if not tracker.changed and (has_reloaded or not request.is_forced):
+        if not lacking and (has_reloaded or not request.is_forced):
             error = self._rejections()
             outcome = "reloaded" if has_reloaded else "unchanged"
             self._answer(number, "failed" if error else outcome, error)
@@ -265,6 +292,14 @@ class FileReloads:
         self._answering = number
         detail = "requested by an operator, from the files" if request.from_files else "requested by an operator"
         return Reload((Reason(ReasonKind.REQUESTED, detail), *self._reasons()), from_files=request.from_files)
+
+    def _lacking_for(self, request: _Request, running: Running) -> list[str]:
+        """Return the files that HAProxy lacks, apart from lists that have changed only after the request."""
+        self._lists.look(running.pid)
+        if request.read_at is None:
+            request.read_at = self._clock()
+            self._lists.hurry()
+        return [name for name in self._tracker.changed if not self._lists.was_current_since(name, request.read_at)]
 
     def _reasons(self) -> tuple[Reason, ...]:
         return tuple(Reason(ReasonKind.FILE, f"{name} has changed") for name in self._tracker.loadable)
@@ -294,6 +329,7 @@ class FileReloads:
         if not tracker.is_watching:
             return ()
         changed = tracker.changed
+        pending = self._lists.pending
         errors = tracker.errors
         due_at = self._reload_at
         found = []
@@ -302,6 +338,9 @@ class FileReloads:
                 found.append(ChangedFile(name, errors[name], is_rejected=True))
             elif name in unfinished:
                 found.append(ChangedFile(name, "its writer has not finished"))
+            elif name in pending:
+                waits_for_edit = self._lists.waits_for_edit
+                found.append(ChangedFile(name, _OTHER_CHANGE if waits_for_edit else "it has just changed"))
             elif name in changed and due_at is not None and due_at > self._clock() + PACE.debounce_s:
                 found.append(ChangedFile(name, "files cause at most one reload a minute", due_at=due_at))
             elif name in changed:
