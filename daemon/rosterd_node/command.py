@@ -16,7 +16,7 @@ import time
 from dataclasses import asdict
 from typing import TYPE_CHECKING
 
-from rosterd_node.member import joining, machine, own_state, port_range, renaming
+from rosterd_node.member import joining, machine, own_state, port_range, renaming, retagging
 from rosterd_node.member.console import NotDoneError, say
 from rosterd_node.member.join_token import Token, TokenError, encode
 from rosterd_node.member.local_agent import AgentError
@@ -117,7 +117,7 @@ def tag(options: argparse.Namespace) -> None:
     agent = machine.local_agent()
     deleted = joining.tags_in(options.delete)
     joining.require_deletable(deleted, agent.settings)
-    agent.change_tags({**dict.fromkeys(deleted), **parse_tags(options.tags)})
+    retagging.change_tags(agent, {**dict.fromkeys(deleted), **parse_tags(options.tags)}, options)
     tags = agent.own().tags
     joining.warn_of_declaration(tags)
     say("\n".join(_pairs(tags)))
@@ -201,6 +201,9 @@ def _parser() -> argparse.ArgumentParser:
     for key, what in (("hosts", "host names"), ("paths", "path prefixes")):
         declares = f"declare the service ROLE with these {what}, separated by commas; repeatable"
         entering.add_argument(f"--{key}", action="append", metavar="LIST", help=declares)
+    entering.add_argument(
+        "--allow-no-service", action="store_true", help="stay joined if no service takes the node yet"
+    )
     naming = entering.add_mutually_exclusive_group()
     naming.add_argument(
         "--exact-name", action="store_true", help="fail if the node cannot have its name without a suffix"
@@ -208,7 +211,7 @@ def _parser() -> argparse.ArgumentParser:
     naming.add_argument("--random-suffix", action="store_true", help="add a new suffix to the name at each start")
     creating = command("create", set_up, "begin a cluster; `rosterd init` does it on the first balancer")
     creating.set_defaults(set_up=joining.create, role=BALANCER, port=None, hosts=None, paths=None)
-    creating.set_defaults(exact_name=False, random_suffix=False)
+    creating.set_defaults(exact_name=False, random_suffix=False, verify=False)
     for one in (entering, creating):
         one.add_argument("--name", type=str.strip, help="the node's name [default: the host name]")
         one.add_argument("--address", type=_host_address, help="its address in the cluster [default: detected]")
@@ -231,6 +234,8 @@ def _parser() -> argparse.ArgumentParser:
     tagging = command("tag", tag, "set, delete and print tags")
     tagging.add_argument("tags", nargs="*", metavar="KEY=VALUE")
     tagging.add_argument("--delete", action="append", default=[], metavar="KEY", help="delete a tag; repeatable")
+    for one in (entering, tagging):
+        _add_verification(one)
     adding = command("service", add_service, "serve another service, on its own port")
     adding.add_argument("service", type=_service_name, metavar="NAME", help="its name in the balancer's settings")
     adding.add_argument("--port", type=port_range.parse, required=True, help="its port on this machine, or a range")
@@ -238,6 +243,7 @@ def _parser() -> argparse.ArgumentParser:
     leaving.add_argument("--force", action="store_true", help="leave at once; requests may fail")
     timeouts = {
         entering: SERVED_WITHIN_S,
+        tagging: SERVED_WITHIN_S,
         adding: SERVED_WITHIN_S,
         leaving: own_state.WAIT_S,
         draining: None,
@@ -262,9 +268,26 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
+def _add_verification(parser: argparse.ArgumentParser) -> None:
+    verify = "take back a member's new tags if it then fails a health check, or a service loses its last server"
+    parser.add_argument("--verify", action="store_true", help=verify)
+    allow = "with --verify: do not judge this service; repeatable"
+    parser.add_argument("--allow-down", action="append", default=[], type=str.strip, metavar="NAME", help=allow)
+
+
+def _lacks_verify(options: argparse.Namespace) -> bool:
+    """Return True if an option would have no effect without --verify."""
+    if options.act is tag and (options.skip_balancer or options.timeout != SERVED_WITHIN_S):
+        return not options.verify
+    return bool(getattr(options, "allow_down", ())) and not options.verify
+
+
 def main(arguments: list[str]) -> int:
     """Run a command, and return its exit code."""
-    options = _parser().parse_args(arguments)
+    parser = _parser()
+    options = parser.parse_args(arguments)
+    if _lacks_verify(options):
+        parser.error("without --verify, tags change without asking the balancers: add it")
     try:
         if os.geteuid() != 0 and not joining.only_prints_files(options):
             raise NotDoneError("this needs the agent's keys and files: run it as root")

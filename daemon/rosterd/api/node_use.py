@@ -106,9 +106,9 @@ def use_of(
     entry = report.table.entries.get(name)
     services = _services(report, entry, asked)
     servers = _expected_servers(report, services, name)
-    reasons = {_label(key): _unhealthy(report, service, key[1], stats.get(key)) for key, service in servers.items()}
+    reasons = {_label(key): why_unhealthy(report, each, key[1], stats.get(key)) for key, each in servers.items()}
     unhealthy = _unknown_member(entry) or _joined(reasons | ({} if asked else _refused_sites(report, entry)))
-    ages = (_check_age_s(report, servers[key], stats[key], options.get(key, ())) for key in servers if key in stats)
+    ages = (check_age_s(report, servers[key], stats[key], options.get(key, ())) for key in servers if key in stats)
     sessions = sum(server.sessions for worker in workers for server in worker.servers)
     wanted = wanted_servers(report, server_names(report, name), asked)
     serving = [server for server in current if server.is_open or (server.service, server.name) in wanted]
@@ -251,7 +251,8 @@ def _unknown_member(entry: Entry | None) -> str:
     return "" if entry.status is Status.ALIVE else f"the member is {entry.status.value}"
 
 
-def _unhealthy(report: Report, service: ServiceSettings, name: str, stat: ServerStat | None) -> str:
+def why_unhealthy(report: Report, service: ServiceSettings, name: str, stat: ServerStat | None) -> str:
+    """Return why a member's server has not passed its last health check; empty if it has."""
     if stat is None or name not in report.decided.lines.get(service.name, {}):
         for error in report.service_table.errors:
             if error.bars and error.service == service.name and member_of(name) in error.members:
@@ -292,7 +293,7 @@ def _why_not_up(status: str, check_result: str) -> str:
     return "its health check has no result"
 
 
-def _check_age_s(report: Report, service: ServiceSettings, stat: ServerStat, options: Options) -> float:
+def check_age_s(report: Report, service: ServiceSettings, stat: ServerStat, options: Options) -> float:
     """Return how long ago the last finished check began, at most.
 
     HAProxy does not report when that was. But it starts the next check one interval after the end of the last, and

@@ -1,4 +1,4 @@
-"""Answers the queries of `drain --wait` and `ready --wait`: how HAProxy uses a member, and closing its sessions."""
+"""Answers the queries of `drain`, `ready` and `tag --verify`: how HAProxy uses a member, and closing its sessions."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 import structlog
 
 from rosterd.api.further_lines import FurtherLines, open_lines, with_further, without_further
+from rosterd.api.node_services import services_of
 from rosterd.api.node_use import ServersOf, server_names, use_of, wanted_servers, with_outgoing
 from rosterd.config.rollout import EditRollout
 from rosterd.errors import ProxyError
@@ -18,7 +19,7 @@ from rosterd.proxy.reload import Master
 from rosterd.proxy.server_use import WorkerUse, close_sessions, read_workers
 from rosterd.reconcile.state.decisions import Decisions
 from rosterd.report import Report
-from rosterd.serf.queries import server_use_query
+from rosterd.serf.queries import node_services_query, server_use_query
 from rosterd.steering.pending_check import why_pending_check_fails
 from rosterd_node.member.membership import SETTINGS as AGENT_SETTINGS
 
@@ -38,6 +39,19 @@ class ServerUseAnswers:
     async def close(self, payload: bytes) -> bytes:
         """Close the sessions of the member's servers that are out of the traffic, and answer like `use`."""
         return await self._answer(payload, closes=True)
+
+    async def services(self, payload: bytes) -> bytes:
+        """Return how the member fares in each of its services."""
+        name, after = server_use_query.asked_in(payload)
+        if refusal := _refusal(self.report()):
+            return refusal
+        try:
+            workers, _ = await self._workers(name, ())
+        except ProxyError as error:
+            return server_use_query.refusal_of(str(error))
+        contents = self.decisions.contents
+        found = services_of(self.report(), contents.options if contents else {}, without_further(workers), name)
+        return node_services_query.page_of(found, max(after, default=""))
 
     async def _answer(self, payload: bytes, *, closes: bool) -> bytes:
         name, services = server_use_query.asked_in(payload)

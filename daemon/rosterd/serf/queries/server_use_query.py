@@ -67,7 +67,7 @@ def asked_in(payload: bytes) -> tuple[str, tuple[str, ...]]:
 
 
 def response_of(use: ServerUse) -> bytes:
-    fields = {key: _plain(value) if isinstance(value, str) else value for key, value in asdict(use).items()}
+    fields = {key: plain(value) if isinstance(value, str) else value for key, value in asdict(use).items()}
     return json.dumps(fields, separators=(",", ":")).encode()
 
 
@@ -78,10 +78,10 @@ def refusal_before_swap() -> bytes:
 
 def refusal_of(reason: str) -> bytes:
     """Return the response of a balancer that cannot tell whether the node is idle or back."""
-    return json.dumps({"error": _plain(reason)}).encode()
+    return json.dumps({"error": plain(reason)}).encode()
 
 
-def _plain(reason: str) -> str:
+def plain(reason: str) -> str:
     """Return a reason in printable ASCII, cut so that it takes at most `MAX_REASON` bytes in JSON."""
     text = _NOT_PLAIN.sub("?", reason[:MAX_REASON])
     while _escaped_length(text) > MAX_REASON:
