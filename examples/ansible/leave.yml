@@ -25,3 +25,6 @@
         - name: Say which machine is left out
           ansible.builtin.fail:
             msg: "{{ inventory_hostname }} has not left, and may be drained: correct the error above, and run leave.yml again"
+
+- name: Name the services that are down
+  ansible.builtin.import_playbook: down.yml

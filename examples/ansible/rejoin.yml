@@ -38,3 +38,6 @@
             msg: >-
               {{ inventory_hostname }} may be left out of the traffic: correct the error above, and run
               rejoin.yml --limit {{ inventory_hostname }} before any other machine leaves
+
+- name: Name the services that are down
+  ansible.builtin.import_playbook: down.yml

@@ -111,13 +111,12 @@ class Adopted:
         return all(web.run("rosterd-node status").code == 0 for web in self.named(*WEBS))
 
     @contextmanager
-    def traffic(self, task: str) -> Iterator[None]:
+    def traffic(self, task: str) -> Iterator[list[Load]]:
         """Send requests to both balancers; none may fail."""
         with ExitStack() as stack:
-            for balancer in self.named(*BALANCERS):
-                stack.enter_context(traffic(self.fleet.cluster, balancer))
+            loads = [stack.enter_context(traffic(self.fleet.cluster, each)) for each in self.named(*BALANCERS)]
             with stopwatch(task):
-                yield
+                yield loads
 
     def append(self, name: str, text: str) -> None:
         with (self.fleet.home / name).open("a", encoding="utf-8") as file:
@@ -336,13 +335,15 @@ def test_new_route_finds_the_tags_of_the_same_edit(adopted: Adopted) -> None:
     adopted.append("group_vars/web.yml", 'rosterd_node_tags: {service.api: "yes"}\n')
     adopted.append("inventory.ini", "absent\n")
     with adopted.traffic("service, route and tags"):
-        assert adopted.fleet.fail("site.yml").hosts_with("unreachable") == {"absent"}
+        run = adopted.fleet.fail("site.yml", "stops because of absent")
+    assert (run.hosts_with("unreachable"), "PLAY [Swap" in run.output) == ({"absent"}, False)
     assert all("use_backend api" in text for text in adopted.on_each(BALANCERS, "cat /var/lib/rosterd/haproxy.cfg"))
     adopted.replace("inventory.ini", "absent\n", "")
     adopted.replace(TEMPLATE, NEW_ROUTE, "    default_backend")
     adopted.replace("group_vars/web.yml", '"yes"', "null")
     with adopted.traffic("the route goes before the tags"):
-        adopted.fleet.succeed("site.yml")
+        adopted.fleet.fail("site.yml", "api loses its last server", "rosterd_balancer_allow_down")
+        adopted.fleet.succeed("site.yml --limit web -e rosterd_balancer_allow_down=api")
     assert "service.api" not in "".join(adopted.on_each(WEBS, "rosterd-node tag"))
 
 
@@ -363,8 +364,59 @@ def test_new_backend_is_validated_as_a_pair_and_gets_tagged_machines(adopted: Ad
         for output in adopted.on_each(BALANCERS, "curl -s -w '\\n' 'http://localhost:8080/?[1-8]'"):
             assert set(output.split()) == set(WEBS)
 
-        fleet.succeed("""site.yml --limit web --extra-vars '{"rosterd_node_tags": {"service.api": null}}'""")
+        no_tag = """--extra-vars '{"rosterd_node_tags": {"service.api": null}}'"""
+        fleet.succeed(f"site.yml --limit web {no_tag} --extra-vars rosterd_balancer_allow_down=api")
         assert "service.api" not in "".join(adopted.on_each(WEBS, "rosterd-node tag"))
+
+
+@pytest.mark.usefixtures("edits")
+def test_new_route_finds_its_new_machine_and_no_old_service_takes_one(adopted: Adopted) -> None:
+    """Until the edit, the service web would take api2. The route sends all requests to the service api."""
+    fleet = adopted.fleet
+    adopted.append(TEMPLATE, NEW_BACKEND)
+    adopted.replace(TEMPLATE, "    default_backend", NEW_ROUTE)
+    adopted.replace("rosterd/rosterd.toml", 'role = "web"', 'role = "web", pool = "old"')
+    adopted.append("rosterd/rosterd.toml", NEW_SERVICE.replace('"service.api" = "yes"', 'pool = "new"'))
+    adopted.replace("group_vars/web.yml", "role: web", "role: \"{{ own_role | default('web') }}\"")
+    adopted.append("group_vars/web.yml", "rosterd_node_tags: {pool: \"{{ pool | default('old') }}\"}\n")
+    adopted.append("inventory.ini", "api1 pool=new own_role=api\napi2 pool=new\n")
+    with ExitStack() as stack:
+        for name in ("api1", "api2"):
+            start_web_server(fleet.add(name))
+            stack.callback(fleet.machines[name].shut_down)
+        with adopted.traffic("backend, route and machines") as loads:
+            fleet.succeed("site.yml")
+        for load in loads:
+            first_seen = list(dict.fromkeys(sample.mark for sample in sorted(load.samples, key=lambda one: one.sent)))
+            assert first_seen[2:] == ["api1", "api2"]
+        assert not fleet.succeed("site.yml").hosts_with("changed")
+        adopted.replace(TEMPLATE, NEW_ROUTE, "    default_backend")
+        fleet.succeed("site.yml --limit balancers")
+
+
+@pytest.mark.usefixtures("edits")
+def test_mistyped_tag_reaches_one_machine_and_its_revert_repairs(adopted: Adopted) -> None:
+    fleet, typo = adopted.fleet, "rosterd_node_tags: {port.web: 3009}\n"
+    adopted.append("group_vars/web.yml", typo)
+    with ExitStack() as stack:
+        loads = [
+            stack.enter_context(outage(fleet.cluster, each, "a mistyped tag")) for each in adopted.named(*BALANCERS)
+        ]
+        run = fleet.fail("site.yml", "web no longer passes its health check", "the change of web1 has failed")
+    assert all(sum(bool(sample.failure) for sample in load.samples) <= 3 * RATE for load in loads)
+    assert "PLAY [Apply" not in run.output
+    assert "port.web" not in "".join(adopted.on_each(WEBS, "rosterd-node tag"))
+
+    fleet.succeed("site.yml --limit web --extra-vars rosterd_balancer_allow_down=web")
+    until(lambda: all(each.run("rosterd status").code for each in adopted.named(*BALANCERS)), "the outage")
+    assert "lb2: web has no healthy server" in fleet.succeed("site.yml --limit web2").output
+
+    adopted.on_each(WEBS, "rosterd-node tag own=1")
+    adopted.replace("group_vars/web.yml", typo, "")
+    fleet.succeed("site.yml")
+    until(adopted.is_served, "the repair")
+    assert all("own=1" in tags and "port.web" not in tags for tags in adopted.on_each(WEBS, "rosterd-node tag"))
+    adopted.on_each(WEBS, "rosterd-node tag --delete own")
 
 
 def test_new_port_fails_the_play_and_the_rejoin_moves_one_machine_at_a_time(adopted: Adopted) -> None:
@@ -430,14 +482,24 @@ def test_rerun_ends_the_drain_of_a_failed_reboot(adopted: Adopted) -> None:
 
 
 @pytest.mark.usefixtures("without_lb1")
+def test_tags_stay_while_the_first_balancer_is_down_unless_it_is_left_out(adopted: Adopted) -> None:
+    fleet, tag = adopted.fleet, """--extra-vars '{"rosterd_node_tags": {"zone": "a"}}'"""
+    with traffic(fleet.cluster, fleet.machines["lb2"]):
+        run = fleet.fail(f"site.yml {tag}")
+        assert (run.hosts_with("unreachable"), run.hosts_with("changed")) == ({"lb1"}, set())
+        assert "zone=" not in "".join(adopted.on_each(WEBS, "rosterd-node tag"))
+        fleet.succeed(f"site.yml --limit web {tag}")
+        assert all("zone=a" in tags for tags in adopted.on_each(WEBS, "rosterd-node tag"))
+        fleet.succeed("site.yml --extra-vars rosterd_skip_balancers=lb1")
+    assert "zone=" not in "".join(adopted.on_each(WEBS, "rosterd-node tag"))
+
+
+@pytest.mark.usefixtures("without_lb1")
 def test_balancer_that_is_down_is_skipped_only_by_name(adopted: Adopted) -> None:
     fleet, lb2, skip = adopted.fleet, adopted.fleet.machines["lb2"], "--extra-vars rosterd_skip_balancers=lb1"
     with traffic(fleet.cluster, lb2):
-        assert fleet.fail("site.yml").hosts_with("unreachable") == {"lb1"}
         assert not fleet.fail("rejoin.yml", "lb1 gives no verdict", "rosterd_skip_balancers").hosts_with("changed")
         assert answers(lb2) == set(WEBS)
-        fleet.succeed("site.yml --limit web")
-        fleet.succeed(f"site.yml {skip}")
         fleet.succeed(f"rejoin.yml {skip}")
         fleet.succeed(f"reboot.yml --limit web1 {skip}")
         fleet.fail(f"rejoin.yml {skip} --extra-vars rosterd_node_port=1", "web1 may be left out of the traffic")

@@ -13,8 +13,9 @@
       ansible.builtin.copy:
         src: "{{ item.value }}/"
         dest: "{{ rosterd_balancer_stage.path }}/{{ item.key }}/"
-        mode: "0600"
-        directory_mode: "0700"
+        # A file that its source hides from others would become private.
+        mode: "{{ '0644' if item.key == 'public' else '0600' }}"
+        directory_mode: "{{ '0755' if item.key == 'public' else '0700' }}"
       loop: >-
         {{ {'public': rosterd_balancer_files, 'private': rosterd_balancer_private_files}
         | dict2items | selectattr('value') | list }}

@@ -12,7 +12,7 @@ argument_specs:
         type: raw
         required: true
       rosterd_node_tags:
-        description: Further tags. A tag stays until its value is null.
+        description: Further tags. The role removes a tag that it has set once this lacks it, and any tag whose value is null.
         type: dict
         default: {}
       rosterd_node_name:
@@ -29,6 +29,10 @@ argument_specs:
         description: The inventory's group of balancers.
         type: str
         default: balancers
+      rosterd_balancer_allow_down:
+        description: The services that a change of tags may take down.
+        type: list
+        elements: str
       rosterd_skip_balancers:
         description: The balancers to go on without.
         type: list

@@ -7,8 +7,6 @@
   until: rosterd_node_status.unknown | default([]) | length == 0 or rosterd_node_asked.attempts | default(1) >= 3
   retries: 3
   delay: 2
-  # Lets a play with any_errors_fatal ignore a machine that it cannot reach.
-  ignore_errors: true
   check_mode: false
   changed_when: false
   failed_when: false
