@@ -202,3 +202,30 @@ def test_store_that_others_may_write_is_refused(site):
     site.store.mkdir()
     site.store.chmod(0o777)
     assert str(site.store) in apply(site)["error"]
+
+
+def test_balancer_that_has_missed_an_edit_differs(site, tmp_path):
+    (tmp_path / "two").mkdir()
+    with edited(tmp_path / "two", webs=0) as other:
+        other.balancer.agent.command("join", site.balancer.agent.gossip)
+        # Their addresses differ, so the settings are private, which leaves only their name in the comparison.
+        for each, user in (site, "first"), (other, "second"):
+            (each.public / SETTINGS).rename(each.private / SETTINGS)
+            each.balancer.daemon.environ = {"SUDO_USER": user}
+            assert apply(each)["changed"]
+
+        def shown():
+            return site.balancer.daemon.command("balancers")
+
+        def agree():
+            done = shown()
+            return done.returncode == 0 and "by first" in done.stdout and "by second" in done.stdout
+
+        site.balancer.until(agree, "both balancers with the same files")
+        write(site.public / "banned.lst", "192.0.2.1\n")
+        assert apply(site)["changed"]
+        site.balancer.until(lambda: "has other files" in shown().stdout, "the difference")
+        assert shown().returncode == 1
+        write(other.public / "banned.lst", "192.0.2.1\n")
+        assert apply(other)["changed"]
+        site.balancer.until(agree, "the same files again")

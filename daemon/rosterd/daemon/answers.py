@@ -4,27 +4,45 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
 
 from rosterd.api.balancers import own_rules, own_state
+from rosterd.config.editing.applied import read_applied
 from rosterd.config.rollout import EditRollout
+from rosterd.model.member import Applied
 from rosterd.reconcile.commands import Commands
 from rosterd.reconcile.wakeup import Wakeup
 from rosterd.report import Report
 from rosterd.serf.missing_search import MissingSearch
 from rosterd.serf.queries import balancer_query, forget_query, host_query, name_query, rules_query, server_use_query
+from rosterd.system.file_reader import FileReader, FilesHang
+
+READ_WITHIN_S = 1.0
+"""The sender of a query waits for two seconds."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class StateAnswers:
     report: Callable[[], Report]
     rollout: EditRollout
+    settings_file: Path | None
+    reader: FileReader = field(default_factory=partial(FileReader, READ_WITHIN_S))
 
     async def state(self, _payload: bytes) -> bytes:
         """Answer `rosterd balancers`."""
+        applied = await self._applied()
         report = self.report()  # not in the thread, since the loop changes what it reads
         # With thousands of servers the digests take a while, so a thread makes them.
-        return await asyncio.to_thread(lambda: balancer_query.payload_of(own_state(report)))
+        return await asyncio.to_thread(lambda: balancer_query.payload_of(own_state(report, applied)))
+
+    async def _applied(self) -> Applied | None:
+        if self.settings_file is not None:
+            with suppress(FilesHang):
+                return await self.reader.run(partial(read_applied, self.settings_file.parent))
+        return None
 
     async def rules(self, payload: bytes) -> bytes:
         return rules_query.page_of(own_rules(self.report()), payload)

@@ -229,7 +229,9 @@ def subscription(serf: SerfSettings, listener: SerfListener) -> Subscription:
     )
 
 
-def serf_parts(settings: Settings, control: Control, writers: StateWriters) -> Iterator[Part]:
+def serf_parts(
+    settings: Settings, settings_file: Path | None, control: Control, writers: StateWriters
+) -> Iterator[Part]:
     """Yield the other parts that talk to the Serf agent, each with connections of its own."""
     serf = settings.serf
     loop = control.loop
@@ -258,7 +260,7 @@ def serf_parts(settings: Settings, control: Control, writers: StateWriters) -> I
         is_agent_up=lambda: not loop.agent.reachability.error,
         retry_s=serf.backoff_first_s,
     )
-    yield responder(answers=_answers(settings.proxy, control, maintenance, missing)).run
+    yield responder(answers=_answers(settings.proxy, settings_file, control, maintenance, missing)).run
     # A watch asks many times a second. On a busy machine, the wait of its own deploy would starve behind it.
     yield responder(answers=_answers_for_releases(control), user_events=()).run
     if serf.seeds:
@@ -266,11 +268,11 @@ def serf_parts(settings: Settings, control: Control, writers: StateWriters) -> I
 
 
 def _answers(
-    proxy: ProxySettings, control: Control, maintenance: Maintenance, missing: MissingSearch
+    proxy: ProxySettings, settings_file: Path | None, control: Control, maintenance: Maintenance, missing: MissingSearch
 ) -> Mapping[str, Answer]:
     loop = control.loop
     names = name_query.NameHolders(lambda: loop.membership.table.entries)
-    state = StateAnswers(report=control.report, rollout=loop.rollout)
+    state = StateAnswers(report=control.report, rollout=loop.rollout, settings_file=settings_file)
     forget = ForgetAnswers(commands=loop.commands, missing=missing, names=names, wakeup=loop.wakeup)
     server_use = ServerUseAnswers(
         report=control.report, rollout=loop.rollout, decisions=loop.decisions, master=impatient_master(proxy)
