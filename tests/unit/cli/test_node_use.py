@@ -60,28 +60,6 @@ async def test_failed_balancer_counts_until_its_agent_has_restarted(serf: FakeAg
     await waiter(serf).idle(["web1"], 0)
 
 
-async def test_response_of_an_older_balancer_is_used_with_one_warning(serf: FakeAgent) -> None:
-    lines: list[str] = []
-    warning = Cluster(AgentAccess(serf.rpc_address, None), lines.append).waiter
-    add_balancer(serf, "lb1", b'{"serves": false, "sessions": 0}')
-    await warning.idle(["web1"], 0)
-    await warning.back(["web1"], 0, 0, drained=True)
-    with pytest.raises(WaitError, match="lb1: does not serve it"):
-        await warning.back(["web1"], 0, 0)
-    add_balancer(serf, "lb1", b'{"serves": true, "sessions": 0}')
-    await warning.back(["web1"], 0, 0)
-    with pytest.raises(WaitError, match="lb1: still serves it"):
-        await warning.idle(["web1"], 0)
-    assert [line.split()[:2] for line in lines] == [["warning:", "lb1"]]
-
-
-async def test_skipped_older_balancer_counts_only_with_its_requests(serf: FakeAgent) -> None:
-    add_balancer(serf, "lb1", b'{"serves": false, "sessions": 1}')
-    await waiter(serf, "lb1").back(["web1"], 0, 0)
-    with pytest.raises(WaitError, match="lb1: 1 in progress"):
-        await waiter(serf, "lb1").idle(["web1"], 0)
-
-
 async def test_timeout_is_told_before_its_cause(serf: FakeAgent) -> None:
     add_balancer(serf, "lb1", ServerUse(False, 0, "2 in progress"))
     lines: list[str] = []

@@ -13,6 +13,7 @@ from rosterd_node.registrar.labels import LabelError, tags_of
 from rosterd_node.registrar.sidecars.agents import SetupError, read_keyring
 from rosterd_node.registrar.sidecars.main import network_of
 from rosterd_node.registrar.sidecars.members import by_mark, departed, has_outdated_health, states_of
+from rosterd_node.shared import declaration
 from rosterd_node.shared.verdicts import Verdict
 
 OWN = {"node": "shop-app-1", "registrar": "me/1", "registrar.container": "id"}
@@ -292,16 +293,17 @@ def test_labels_of_settings_and_of_a_further_site_are_known():
 
 
 @pytest.mark.parametrize(
-    ("labels", "protocol"),
+    ("labels", "released"),
     [
         ({"allow": "10.0.0.0/8,::1"}, "+protected"),
         ({"rules": "office", "protocol": "h2"}, "h2+protected"),
         ({"admin.paths": "/admin", "admin.rules": "office"}, "+protected"),
-        ({"compress": "true"}, None),
     ],
 )
-def test_protected_member_has_a_protocol_that_older_balancers_refuse(labels, protocol):
-    assert (tags_of(site(labels)).get("protocol"), events(site(labels))) == (protocol, [])
+def test_protected_member_declares_the_same_as_on_a_host_of_the_last_release(labels, released):
+    tags = tags_of(site(labels))
+    assert (tags.get("protocol"), events(site(labels))) == (labels.get("protocol"), [])
+    assert declaration.parse(tags | {"protocol": released}) == declaration.parse(tags)
 
 
 @pytest.mark.parametrize(

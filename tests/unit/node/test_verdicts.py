@@ -32,16 +32,7 @@ def test_balancer_without_a_verdict_blocks_until_it_is_skipped(response: str) ->
 
 
 def test_skipped_balancer_counts_with_what_it_knows() -> None:
-    assert not_idle({"old": verdict_in('{"serves": false, "sessions": 1}')}, ["old"])
     assert not_idle({"new": replace(GOOD, not_idle="1 in progress")}, ["new"])
-
-
-def test_response_of_an_older_balancer_is_used() -> None:
-    serving, out = ({"old": verdict_in(f'{{"serves": {word}, "sessions": 0}}')} for word in ("true", "false"))
-    assert not_idle(serving, ())
-    assert not_back(out, (), 0)
-    assert not_idle(out, ()) == not_back(serving, (), 0) == []
-    assert not_back(out, (), 0, drained=True) == not_back(out, ["old"], 0) == []
 
 
 def test_without_a_balancer_nothing_is_known() -> None:

@@ -42,13 +42,6 @@ def test_reasons_are_printable_and_fit_into_an_answer(reason: str) -> None:
         assert unknown.isprintable()
 
 
-@pytest.mark.parametrize(("serves", "sessions", "in_use"), [(False, 0, False), (True, 0, True), (False, 1, True)])
-def test_answer_of_an_older_release_tells_the_use(*, serves: bool, sessions: int, in_use: bool) -> None:
-    answer = json.dumps({"serves": serves, "sessions": sessions}).encode()
-    assert verdict_in(answer).is_older
-    assert bool(verdict_in(answer).not_idle) == in_use
-
-
 @pytest.mark.parametrize(
     "answer", [b"", b"[1]", b"\xff", b"{}", b'{"serves": 1, "sessions": 1}', b'{"serves": true, "sessions": -1}']
 )

@@ -16,14 +16,11 @@ node is out of the traffic. The response to both is a JSON object:
 | `checked_s` | the checks that passed began at most this many seconds ago |
 | `services` | number of services behind `unhealthy` and `not_back`; 0 if this balancer has none for the node |
 | `slow_start_s` | the longest slow start of these services |
-| `serves`, `sessions` | whether it gets new requests, and how many are in progress; all that older releases read |
+| `serves`, `sessions` | whether it gets new requests, and how many are in progress |
 | `error` | instead of all others: why the balancer does not know |
 | `prepared` | true beside `error` if it will not know before `rosterd init --swap` |
 
 `rosterd_node/shared/verdicts.py` reads the responses, and adds them up.
-
-Release 0.1.0 responds with `serves` and `sessions` alone, and ignores `rosterd-close`. There a node is idle if it has
-neither, and back if it serves.
 
 As in `balancer_query`, any member can send a response.
 """
