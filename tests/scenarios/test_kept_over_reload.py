@@ -72,6 +72,7 @@ backend slots
         with site.flowing("weighed", "leader", "slots") as requests:
             site.reload()
             assert balancer.haproxy.config.read_text() == file
+            assert "leader/leader" in balancer.daemon.only_event("reload.addresses_kept")["servers"]
             site.edit("check inter 200ms\n    server standby", "check inter 300ms\n    server standby")
             balancer.restart_daemon()
             balancer.wait_ready()

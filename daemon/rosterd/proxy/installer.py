@@ -13,7 +13,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import structlog
 
@@ -41,13 +41,11 @@ from rosterd.proxy.reload import Master, ReloadProof, lacks_reason, with_reason
 from rosterd.proxy.runtime_api.master import Processes, Version
 from rosterd.proxy.start_check import needs_of, try_new_listeners, try_paths_and_rights
 from rosterd.proxy.validation import Passed, Validation
-from rosterd.system.event_loop import in_thread
+from rosterd.system.event_loop import in_thread, to_its_end
 from rosterd.system.file_reader import FileReader, FilesHang
 from rosterd.system.state_writer import StateWriters
 
 log = structlog.get_logger(__name__)
-
-T = TypeVar("T")
 
 
 class ChecksConfig(Protocol):
@@ -264,7 +262,7 @@ class Installer:
         with suppress(FilesHang):
             await self._reader.run(partial(try_paths_and_rights, needs, seen_by, version, shown_as))
         # It may read all connections of the machine.
-        await _to_its_end(lambda: try_new_listeners(needs, self.file.known_good(), seen_by, shown_as))
+        await to_its_end(lambda: try_new_listeners(needs, self.file.known_good(), seen_by, shown_as))
 
     @property
     def has_good(self) -> bool:
@@ -278,7 +276,7 @@ class Installer:
         """Keep a rejected text beside the file, and return its path; None if it cannot be written."""
         try:
             async with self._rejecting:  # the loop, and an update of the file beside it, may both have one
-                return await _to_its_end(partial(self.file.keep_rejected, text))
+                return await to_its_end(partial(self.file.keep_rejected, text))
         except ConfigFileError as error:
             log.warning("config.backup_failed", error=str(error))
             return None
@@ -297,7 +295,7 @@ class Installer:
         async with self._candidate(text) as candidate:
             passed = passed or await self._check(candidate, text)
             started = self._clock()
-            self._log_overwritten(await _to_its_end(lambda: self.file.install(candidate)))
+            self._log_overwritten(await to_its_end(lambda: self.file.install(candidate)))
             return Followed(passed.warnings, passed.took_s, self._clock() - started)
 
     def _log_overwritten(self, edit: OverwrittenEdit | None) -> None:
@@ -330,9 +328,10 @@ class Installer:
     async def check_aside(self, text: str) -> None:
         """Check `text` as it is. Unlike all other calls, this may run beside another. Raises as `check` does."""
         seen_by = self.master.process_context()
+        directory = None if seen_by is None else seen_by.directory
         try:
-            path = await _to_its_end(partial(self.file.write_aside, text))
-            await self._checker.check(path, shown_as=self.file.path, directory=seen_by and seen_by.directory)
+            path = await to_its_end(partial(self.file.write_aside, text))
+            await self._checker.check(path, shown_as=self.file.path, directory=directory)
         finally:
             self.file.discard_aside()
 
@@ -345,7 +344,7 @@ class Installer:
         if self.file.is_marked(text):
             return
         try:
-            await _to_its_end(lambda: self.file.mark_good(text))
+            await to_its_end(lambda: self.file.mark_good(text))
         except ConfigFileError as error:
             # HAProxy runs the text and the file has it: without the copy the reload has succeeded all the same.
             log.warning("config.backup_failed", error=str(error))
@@ -371,7 +370,7 @@ class Installer:
     async def _restore(self, before: str | None, failure: ProxyError) -> None:
         """Restore the last known good text, or the text before the failure if none was ever proven."""
         try:
-            is_restored, edit = await _to_its_end(partial(self._put_back, before))
+            is_restored, edit = await to_its_end(partial(self._put_back, before))
         except ConfigFileError as error:
             cause = failure_for_log(failure)
             raise ConfigFileError(f"{cause}; and the last good file could not be put back: {error}") from failure
@@ -390,15 +389,3 @@ class Installer:
 
 async def _no_references(_text: str) -> dict[str, Reference]:
     return {}
-
-
-async def _to_its_end(work: Callable[[], T]) -> T:
-    """Do the work in a thread, and return its result.
-
-    A cancelled caller waits for its end, since a thread cannot be cancelled.
-    """
-    working = asyncio.ensure_future(asyncio.to_thread(work))
-    try:
-        return await asyncio.shield(working)
-    finally:
-        await asyncio.wait({working})

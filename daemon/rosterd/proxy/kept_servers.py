@@ -148,6 +148,7 @@ async def _moves_in_file(file: ConfigFile, text: str, carried: _Carried) -> Asyn
     try:
         await to_its_end(partial(file.write, carried.text))
         yield
+        log.info("reload.addresses_kept", servers=["/".join(key) for key in carried.moves])
     finally:
         with suppress(ConfigFileError):  # a later pass finds the difference, and writes the file
             await to_its_end(partial(file.write, text))
