@@ -279,27 +279,3 @@ async def test_container_that_gets_the_address_of_the_app_gets_no_request(shop: 
     await until(is_forgotten, "the failed member's server to be removed")
     assert (await request(shop.ports.http, timeout_s=2)).status == 0
     assert (await shop.attempt("docker", "exec", balancer, "rosterd", "status", "--check")).returncode == 2
-
-
-@pytest.mark.release
-async def test_deploy_script_of_0_3_0_works_with_this_balancer(shop: QuickStart, image: str) -> None:
-    """A broken version gets no request and is removed; a good one replaces the old containers."""
-    released = await shop.run("git", "-C", str(COMPOSE_FILE.parent), "show", "d485f113:compose/rosterd-deploy")
-    (shop.folder / "rosterd-deploy").write_text(released)
-    await shop.up(2)
-    await shop.until_served(2, "1")
-    old = await shop.containers("app")
-    async with shop.traffic() as responses:
-        shop.environ["IMAGE"] = f"{image}:broken"
-        done = await shop.attempt("./rosterd-deploy", "--wait", "4", "app")
-        assert done.returncode == 1, done.stderr
-        assert len((await shop.compose("ps", "--all", "-q", "app")).split()) == 2
-        assert await shop.containers("app") == old
-
-        shop.environ["IMAGE"] = f"{image}:2"
-        await shop.run("./rosterd-deploy", "--watch", "3", "app")
-        new = await shop.containers("app")
-        assert len(new) == 2
-        assert not set(new) & set(old)
-    assert failed(responses) == []
-    assert {response.body.split()[0] for response in responses[-20:]} == {"2"}

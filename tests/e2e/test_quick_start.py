@@ -17,7 +17,7 @@ from testbed.containers.hosts import Host
 from testbed.containers.lab import Lab, needs_lab
 from testbed.containers.quick_start import documented, documented_with, failed
 from testbed.polling import until
-from tests.compat.releases import V0_4
+from tests.compat.releases import LAST
 from tests.e2e.https import SITE, certificate_authority, needs_pebble, until_certified
 from tests.e2e.laptop import Checkout, Laptop
 from tests.e2e.readme import PYTHON, containers, until_served, usual_images, write_project
@@ -99,7 +99,7 @@ def test_containers_come_and_go_and_the_balancer_loses_no_request(lab: Lab, web:
 
 @pytest.mark.release
 def test_deploy_with_the_script_of_the_release(lab: Lab, web: Host) -> None:
-    web.run(f"git -C {HOME} show {V0_4}:compose/rosterd-deploy >released-deploy; chmod +x released-deploy")
+    web.run(f"git -C {HOME} show {LAST}:compose/rosterd-deploy >released-deploy; chmod +x released-deploy")
     deploy_broken_and_good(lab, web, "forum", "docker compose", "released-deploy")
 
 

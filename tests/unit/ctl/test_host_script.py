@@ -14,7 +14,6 @@ DOCKER = r"""#!/bin/sh
 echo "$*" >>calls
 case $* in
     run*--interactive*) cat >/dev/null; exit "$EXIT_CODE" ;;
-    run*compose/rosterd-host) echo 'echo "$* $(cat)"' ;;
 esac
 """
 OLDER_IMAGE = 4
@@ -37,10 +36,10 @@ def run(tmp_path):
 
 
 @pytest.mark.parametrize("words", ["join - --name web2", "restore"])
-def test_script_of_an_older_image_gets_the_arguments_and_the_input(run, words):
+def test_an_older_image_is_refused(run, words):
     done, calls = run(words, OLDER_IMAGE)
-    assert (done.returncode, done.stdout) == (0, f"{words} secret\n")
-    assert "secret" not in calls
+    assert (done.returncode, done.stdout, "too old" in done.stderr) == (1, "", True)
+    assert ("secret" in calls, "volume rm" in calls) == (False, False)
 
 
 @pytest.mark.parametrize("exit_code", [1, EXIT_UNDONE, 125])

@@ -27,8 +27,6 @@ def test_package_needs_only_the_standard_library():
     [
         ("-m haproxy.node.node_command --help", 0, "usage: rosterd-node"),
         ("-m haproxy.node.serf_agent", 2, "serf agent: NODE"),
-        ("-m haproxy.node.wait_for_file haproxy/README.md echo began", 0, "began"),
-        ("-m haproxy.node.syslog_receiver", 2, "usage:"),
         ("-I haproxy/node/log_relay.py echo relayed", 0, "relayed"),
         ("-I haproxy/node/state_handler.py --help", 0, "rosterd-state"),
     ],

@@ -1,1 +1,0 @@
-../../daemon/rosterd_node/container.py
