@@ -11,7 +11,6 @@ Source: HAProxy's configuration manual, "Peers".
 
 from __future__ import annotations
 
-import os
 import re
 from typing import Final
 
@@ -69,7 +68,7 @@ def obstacle(text: str, runtime_socket: str) -> str:
         return "`unix-bind prefix`"
     if any(line.is_conditional for line in _user_lines(text)):
         return "`user` under `.if`"
-    if len(os.fsencode(_socket_beside(runtime_socket))) > _MAX_PATH_BYTES:
+    if len(_socket_beside(runtime_socket).encode("utf-8", "surrogateescape")) > _MAX_PATH_BYTES:
         return "so long a proxy.runtime_socket"
     return ""
 
