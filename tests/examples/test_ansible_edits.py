@@ -81,5 +81,27 @@ def test_lists_are_validated_as_they_will_be_installed(site):
     assert site.installed()["secret.lst"][1] & 0o777 == 0o640
 
 
+@pytest.mark.stored_data
+def test_rotated_key_goes_and_a_new_list_is_public(site):
+    for folder in (site.private / "tls", site.public / "lists"):
+        folder.mkdir(mode=0o700)
+    (site.private / "tls/2026.pem").write_text("old")
+    (site.public / "lists/new.lst").touch(mode=0o600)
+    assert play(site)[0] == 0
+    (site.private / "tls/2026.pem").rename(site.private / "tls/2027.pem")
+    code, output = play(site)
+    assert (code, "tls/2026.pem" in output) == (0, True), output
+    modes = {name: mode & 0o777 for name, (_, mode) in site.installed().items() if "/" in name}
+    assert modes == {"tls/2027.pem": 0o640, "lists/new.lst": 0o644}
+
+
+def test_rule_that_breaks_an_expected_url_is_taken_back(site):
+    url = f"http://{site.balancer.address}:{site.balancer.haproxy.port}/?a,b"
+    site.replace(TEMPLATE, "    default_backend", "    http-request deny\n    default_backend")
+    code, output = play(site, f"--extra-vars=rosterd_balancer_expect={url},{url},c")
+    assert (code, output.count(f"--allow-down '{url}") >= 2) == (2, True), output
+    assert site.balancer.get()[0] == 200
+
+
 def test_collection_has_the_version_of_the_release():
     assert yaml.safe_load((EXAMPLES / "ansible/galaxy.yml").read_text())["version"] == __version__

@@ -2,6 +2,7 @@
 rosterd_balancer_files: "{{ rosterd_default_folder | default(playbook_dir) }}/rosterd"
 rosterd_balancer_private_files: ""
 rosterd_balancer_allow_down: []
+rosterd_balancer_expect: []
 rosterd_balancer_accept: []
 rosterd_balancer_swap: true
 rosterd_balancer_options: []

@@ -10,7 +10,12 @@ argument_specs:
         description: A second such folder, for files that only root and the group rosterd may read.
         type: str
       rosterd_balancer_allow_down:
-        description: The services and backends that an edit may take down.
+        description: What an edit may take down, by the names that a refusal prints.
+        type: list
+        elements: str
+        default: []
+      rosterd_balancer_expect:
+        description: URLs that an edit must not break. Each balancer asks its own HAProxy.
         type: list
         elements: str
         default: []

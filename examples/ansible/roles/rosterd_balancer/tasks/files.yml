@@ -46,17 +46,29 @@
     var: rosterd_balancer_outcome.diff
   when: rosterd_balancer_outcome.diff | default([]) | length > 0
 
+- name: Show the servers that would come and go
+  ansible.builtin.debug:
+    var: rosterd_balancer_outcome.servers
+  when: not rosterd_balancer_only_validates and (rosterd_balancer_outcome.servers | default({}, true)).values() | select | list | length > 0
+
+- name: Show the files that the edit deletes
+  ansible.builtin.debug:
+    msg:
+      deleted: "{{ rosterd_balancer_outcome.deleted }}"
+      kept_in: "{{ rosterd_balancer_outcome.kept_in }}"
+  when: not rosterd_balancer_only_validates and rosterd_balancer_outcome.deleted | default([]) | length > 0
+
 # Exit code 2 is that of a missing command: --check has not installed the packages that have it.
 - name: Require that the edit has passed
   ansible.builtin.assert:
     that: rosterd_balancer_edit.rc == 0 or (ansible_check_mode and rosterd_balancer_edit.rc == 2)
     fail_msg: >-
       {{ (rosterd_balancer_edit.stderr or rosterd_balancer_edit.msg).splitlines()
-      + (['With Ansible, name the backends in rosterd_balancer_allow_down.'] if '--allow-down' in rosterd_balancer_edit.stderr else [])
+      + (['With Ansible, put those names in rosterd_balancer_allow_down.'] if '--allow-down' in rosterd_balancer_edit.stderr else [])
       + (['With Ansible, name the ids in rosterd_balancer_accept.'] if 'add --accept' in rosterd_balancer_edit.stderr else []) }}
     quiet: true
 
-- name: Show the warnings of rosterd check
+- name: Show the warnings
   ansible.builtin.debug:
     var: rosterd_balancer_edit.stderr_lines
   when: not rosterd_balancer_only_validates and rosterd_balancer_edit.stderr != ''
