@@ -145,7 +145,7 @@ def _write_completions(stage: Path) -> None:
     (stage / "completions").mkdir()
     program = f"import sys; sys.path.insert(0, {str(stage / 'site')!r}); from rosterd.__main__ import main; main()"
     for shell, name in COMPLETIONS.items():
-        environ = {**os.environ, "_ROSTERD_COMPLETE": f"source_{shell}"}
+        environ = {**os.environ, "_ROSTERD_COMPLETE": f"{shell}_source"}
         # The completion is for the name of the program, so the program has to be a file named rosterd.
         command = stage / "rosterd"
         command.write_text(program, encoding="utf-8")
