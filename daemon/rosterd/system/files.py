@@ -29,21 +29,14 @@ from rosterd_node.files import put_in_place as put_in_place
 from rosterd_node.files import replace_file as replace_file
 from rosterd_node.files import rights_of as rights_of
 from rosterd_node.files import write_beside as write_beside
+from rosterd_node.shared.toml_keys import MAX_DEPTH, refuse_deep_keys
 
 MIB = 1024 * 1024
 STDIN = "-"
 
 MAX_SETTINGS_BYTES = 4 * MIB
-MAX_DEPTH = 32
 MAX_JSON_TOKENS = 4_000_000
 """Brackets, commas and colons in one document. Each costs up to 100 bytes when parsed, which size alone hides."""
-
-_TOML_TEXT = re.compile(
-    r'''"""(?:[^"\\]|\\.|"(?!""))*+"{0,5}|"(?:[^"\\\n]|\\.)*+"?|''' r"'''(?:[^']|'(?!''))*+'{0,5}|'[^'\n]*+'?|#[^\n]*+",
-    re.DOTALL,
-)
-"""A string or a comment. One that is not closed matches too, so that no text is searched twice."""
-_DEEP_KEY = re.compile(rf"(?:\.[\w \t-]++){{{MAX_DEPTH}}}")
 
 
 def decoded(content: bytes, errors: str = "strict") -> str:
@@ -155,7 +148,7 @@ def _pasted(char: str) -> str:
 
 def parse_toml(text: str) -> dict[str, Any]:
     """Return the keys of a TOML document. Raises ValueError, also if it is too complex to parse."""
-    _refuse_deep_keys(text)
+    refuse_deep_keys(text)
     try:
         return cast("dict[str, Any]", _shallow(tomllib.loads, text))
     except tomllib.TOMLDecodeError as error:
@@ -164,14 +157,6 @@ def parse_toml(text: str) -> dict[str, Any]:
             if cause := _pasted(line[int(place[2]) - 1 :][:1]) or _toml_remedy(str(error), line):
                 raise ValueError(f"{error}: {cause}") from None
         raise
-
-
-def _refuse_deep_keys(text: str) -> None:
-    """The parser's time and memory grow with the square of a key's dots, so they are counted first."""
-    bare = _TOML_TEXT.sub(lambda found: "_" + "\n" * found[0].count("\n"), text)
-    if key := _DEEP_KEY.search(bare):
-        line = bare.count("\n", 0, key.start()) + 1
-        raise ValueError(f"line {line}: a key is nested more than {MAX_DEPTH} levels deep by its dots: remove them")
 
 
 def _toml_remedy(error: str, line: str) -> str:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
+import tomllib
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from rosterd.system.files import parse_toml
 from rosterd_ctl.errors import Refused
+from rosterd_node.shared.toml_keys import refuse_deep_keys
 
 FILE: Final = "open-projects.toml"
 ALL: Final = "*"
@@ -23,8 +24,10 @@ def only(projects: Collection[str]) -> dict[str, bytes]:
 
 def listed_in(files: Mapping[str, bytes]) -> set[str]:
     try:
-        return set(parse_toml(files.get(FILE, b"").decode()).get("policy", {}).get("open_projects", [ALL]))
-    except (ValueError, TypeError, AttributeError) as error:
+        text = files.get(FILE, b"").decode()
+        refuse_deep_keys(text)
+        return set(tomllib.loads(text).get("policy", {}).get("open_projects", [ALL]))
+    except (ValueError, TypeError, AttributeError, RecursionError) as error:
         raise Refused(f"{FILE} in a balancer's settings folder is damaged ({error}): correct it there") from None
 
 
