@@ -11,6 +11,7 @@ from rosterd.certificates.keeper import write_copies
 from rosterd.config.rendering.renderer import Renders
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.samples import sample_backends
+from rosterd.config.templates.template import Template
 from rosterd.config.templates.template_variables import SAMPLES
 from rosterd.errors import ConfigRefused, ProxyBinaryError, ProxyError, TemplateError
 from rosterd.model import Server
@@ -18,7 +19,7 @@ from rosterd.proxy.config_check import check, mirror_of
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.config_text.diagnostics import explain
 from rosterd.proxy.config_text.state_file import NO_HEALTH
-from rosterd.proxy.config_text.without_values import refusal_without_values
+from rosterd.proxy.config_text.without_values import RefusedFile, refusal_without_values
 from rosterd.proxy.reload import Master
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.proxy.start_check import try_start
@@ -26,7 +27,7 @@ from rosterd.settings import ProxySettings
 
 
 def check_texts(
-    proxy: ProxySettings, texts: Sequence[str], template: str, copies: Copies | None = None
+    proxy: ProxySettings, texts: Sequence[str], template: Template, copies: Copies | None = None
 ) -> tuple[str, ...]:
     """Return HAProxy's warnings, each once.
 
@@ -38,11 +39,13 @@ def check_texts(
     return tuple(warnings)
 
 
-async def check_text(proxy: ProxySettings, text: str, template: str, copies: Copies | None = None) -> tuple[str, ...]:
+async def check_text(
+    proxy: ProxySettings, text: str, template: Template, copies: Copies | None = None
+) -> tuple[str, ...]:
     try:
         return await _check(proxy, text, copies or {})
     except ConfigRefused as refused:
-        raise ConfigRefused(explain(str(refused), str(proxy.config_file), text, template)) from None
+        raise ConfigRefused(explain(str(refused), str(proxy.config_file), text, template.own_lines.origins())) from None
 
 
 async def check_server_lines(renderer: Renders, revision: ConfigRevision) -> None:
@@ -57,13 +60,15 @@ async def check_server_lines(renderer: Renders, revision: ConfigRevision) -> Non
         try:
             await _validate(settings.proxy, text, {})
         except ConfigRefused as refused:
-            return refusal_without_values(str(refused), str(settings.proxy.config_file), text, revision.template.source)
+            file = RefusedFile(str(settings.proxy.config_file), text, revision.template.own_lines.origins())
+            return refusal_without_values(str(refused), file)
         except (ProxyBinaryError, OSError):
             pass
         return ""
 
     if (why := await refusal(revision.with_samples(), SAMPLES)) and not await refusal(revision, ()):
-        raise TemplateError(f"{revision.template.label}: with sample servers, {why}")
+        place, refuses, rest = why.partition("HAProxy refuses")
+        raise TemplateError(f"{place or f'{revision.template.label}: '}with sample servers, {refuses}{rest}")
 
 
 def master_of(proxy: ProxySettings) -> Master:

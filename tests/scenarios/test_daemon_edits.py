@@ -109,9 +109,7 @@ def test_broken_template_is_rejected_and_changes_nothing(balancer: Balancer, lin
     error = event["error"]
     assert event["lines_added"] == (["frontend traffic: …"] if "bogus" in line else [])
     assert event["lines_removed"] == []
-    # HAProxy's error names its own file, in which the line comes after the same one as in the template.
-    file = balancer.haproxy.config if "bogus" in line else balancer.template
-    assert f"{file}:{line_number(file, AFTER) + 1}" in error
+    assert error.startswith(f"{balancer.template}:{line_number(balancer.template, AFTER) + 1}: ")
     assert "run `rosterd check`" in error
     assert reason in balancer.daemon.command("check").stderr
     throughout(lambda: untouched(balancer) == before, 0.7, "the file and the worker")

@@ -176,7 +176,8 @@ def test_check_and_daemon_accept_and_reject_the_same_edits(balancer: Balancer) -
     assert checked.returncode == 6
     for error in (rejected, checked.stderr):
         assert "this machine does not have the address 192.0.2.77" in error
-        assert f", from line {len(relative.splitlines()) + 2} of the template" in error
+        assert f"{balancer.template}:{len(relative.splitlines()) + 2}: " in error
+    assert rejected.startswith(f"{balancer.template}:")
     kept = balancer.directory / "haproxy.cfg.rejected"
     assert str(kept) in rejected
     assert "192.0.2.77" in kept.read_text()

@@ -52,7 +52,7 @@ def test_edits_show_their_keywords_and_no_secret(tmp_path):
         for number, mistake in enumerate(MISTAKES):
             error = edit(good(1) + "\n" * number + mistake, "config.candidate_rejected")["error"]
             assert "run `rosterd check`" in error
-        assert f"{balancer.haproxy.config}:" in error
+        assert error.startswith(f"{balancer.template}:")
         assert "`server`" in error
         assert "agent-sned hunter8" in daemon.command("check").stderr
 

@@ -219,7 +219,8 @@ class Site:
         good = self.balancer.template.read_text(encoding="utf-8")
         mark = self.balancer.daemon.mark()
         self.balancer.edit_template(good.replace("defaults\n", "defaults\n    bogus keyword\n"))
-        assert "from line" in self.balancer.daemon.wait_event("config.candidate_rejected", mark)["error"]
+        error = self.balancer.daemon.wait_event("config.candidate_rejected", mark)["error"]
+        assert error.startswith(f"{self.balancer.template}:")
         self.balancer.edit_template(good)
         self.balancer.until(lambda: self.balancer.daemon.status()["blueprint"]["error"] == "", "the edit to be mended")
         self.settle()

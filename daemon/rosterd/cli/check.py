@@ -124,7 +124,7 @@ def collect(
     if stand_ins:
         tried = [stand_ins.in_text(text, loaded.proxy) for text in texts]
         report.add(stand_ins.findings())
-    of_haproxy = check_texts(loaded.proxy, tried, revision.template.source, certificates.copies)
+    of_haproxy = check_texts(loaded.proxy, tried, revision.template, certificates.copies)
     with suppress(FilesHang):
         keys = read_within(partial(overridden_keys, settings_file))
         report.add(of_sentences(Kind.OVERRIDDEN_SETTING, map(str, keys)))

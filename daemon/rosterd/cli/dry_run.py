@@ -36,6 +36,7 @@ from rosterd.config.editing.rule_files import with_rule_files
 from rosterd.config.rendering.render_child import RenderChild
 from rosterd.config.rendering.renderer import Renderer
 from rosterd.config.revision import ConfigRevision, is_of_revision
+from rosterd.config.templates.template import Template
 from rosterd.errors import (
     ConfigFileError,
     ConfigRefused,
@@ -283,7 +284,7 @@ async def _plan(
     sticky_in_use = await StickyUse().in_use(socket, desired, _NOW)
     situation = replace(_situation(revision, desired, running, status), sticky_in_use=sticky_in_use)
     planned = _planned(situation, status)
-    refused = await _refusal(loaded, desired, revision.template.source) if isinstance(planned.plan, Reload) else ""
+    refused = await _refusal(loaded, desired, revision.template) if isinstance(planned.plan, Reload) else ""
     is_known = situation.running_config.contents is not None
     diff = unified_diff(
         situation.running_config.text.splitlines(), desired.text.splitlines(), "running", "new", lineterm=""
@@ -429,7 +430,7 @@ def _planned(situation: PlannerInput, status: schema.Status) -> Planned:
     return next_plan(replace(situation, context=replace(situation.context, refused=refused))) if refused else planned
 
 
-async def _refusal(loaded: Settings, desired: Desired, template: str) -> str:
+async def _refusal(loaded: Settings, desired: Desired, template: Template) -> str:
     """Return HAProxy's error about the text; empty if the text is valid."""
     from rosterd.haproxy_check import check_text  # noqa: PLC0415  most plans need no reload
 

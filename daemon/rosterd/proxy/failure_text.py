@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from rosterd.errors import ConfigRefused, ProxyError, ReloadFailed, ReloadUnproven
-from rosterd.proxy.config_text.without_values import places_in, refusal_without_values
+from rosterd.proxy.config_text.without_values import RefusedFile, refusal_without_values, with_origins
 from rosterd.proxy.reload import lacks_reason
 
 
-def failure_for_log(error: ProxyError, path: str = "", text: str = "", template: str = "") -> str:
-    """`text` is the configuration that has failed, `path` its file, and `template` its source."""
+def failure_for_log(error: ProxyError, file: RefusedFile | None = None) -> str:
+    """`file` is the configuration that has failed."""
     if error.for_log:
-        return "\n".join((error.for_log, *places_in(error.for_log, path, text, template)))
+        return with_origins(error.for_log, file) if file else error.for_log
     is_of_haproxy = isinstance(error, ConfigRefused | ReloadFailed) and not isinstance(error, ReloadUnproven)
     if is_of_haproxy and not lacks_reason(error):
-        return refusal_without_values(str(error), path, text, template)
+        return refusal_without_values(str(error), file)
     return str(error)

@@ -192,7 +192,7 @@ async def test_each_candidate_has_a_back_off_of_its_own(on_trial: Rig) -> None:
 
 async def test_refusal_names_the_line_and_names_a_copy(rig: Rig) -> None:
     await rig.fail_reload(GOOD, ConfigRefused(f"[ALERT] (1) : config : parsing [{rig.file.path}:2] : unknown keyword"))
-    assert f"{rig.file.path}:2 `…` (unknown keyword)" in rig.parts.retries.error
+    assert f"{rig.file.path}:2 (unknown keyword)" in rig.parts.retries.error
     assert ConfigFile(Path(rig.parts.retries.error.rpartition(" ")[2]), rig.file.path.parent).read() == GOOD.text
 
 

@@ -18,7 +18,7 @@ from rosterd.errors import (
 _PLACED = re.compile(r"(?P<place>\S+)(?P<source> \([^)]*\))?: (?P<fact>.+)", re.DOTALL)
 """A key may be followed by the file or the variable that has set it."""
 
-_TEMPLATE_LINE = re.compile(r"from line (\d+) of the template")
+_REFUSED_LINE = re.compile(r"(?P<place>.+:\d+): HAProxy refuses this line\n")
 
 
 def findings_of(error: Exception, settings_file: str, template_file: str) -> list[Finding]:
@@ -32,9 +32,10 @@ def findings_of(error: Exception, settings_file: str, template_file: str) -> lis
             usual = Finding(Kind.INVALID_TEMPLATE, "", "correct the template at this place", place=template_file)
             return [_with_sentence(usual, line) for line in message.splitlines()]
         case ConfigRefused():
-            line = _TEMPLATE_LINE.search(message)
-            place = f"{template_file}:{line[1]}" if line else template_file
-            return [Finding(Kind.HAPROXY_REFUSES, message, "correct the lines or files that it names", place=place)]
+            headline = _REFUSED_LINE.match(message)
+            place = headline["place"] if headline else template_file
+            fact = message[headline.end() :] if headline else message
+            return [Finding(Kind.HAPROXY_REFUSES, fact, "correct the lines or files that it names", place=place)]
         case ProxyBinaryError():
             remedy = "install HAProxy, or name a working one in proxy.binary"
             return [Finding(Kind.HAPROXY_UNUSABLE, message, remedy, place="proxy.binary")]

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from rosterd.escaping import without_hashes
+from rosterd.proxy.config_text.origins import Origin, Origins
 from rosterd.proxy.config_text.state_file import INIT_ADDR
 
 MAX_LINES = 5
@@ -13,18 +14,6 @@ MAX_LINES = 5
 
 MAX_LINE = 200
 """Characters of a quoted line."""
-
-_MADE = re.compile(r"\{%[-+]?\s*(?:if|for)\b.*\{%[-+]?\s*end(?:if|for)\b.*?%\}|\{\{.*?\}\}|\{%.*?%\}|\{#.*?#\}")
-"""The parts of a line that the template engine replaces; a condition or loop within one line counts as one part."""
-
-_SERVER_LINE = re.compile(r"\{\{\s*\w+\.line\s*\}\}")
-
-_JOINED = ("{%-", "{{-")
-"""The beginnings of a template line that continues the line above it."""
-
-_MIN_LITERAL = 4
-"""Literal characters that a template line needs; with fewer it would match too many lines of the text."""
-
 
 _UNRESOLVED = "could not resolve address"
 
@@ -46,47 +35,27 @@ def with_remedies(message: str) -> str:
     return f"{message}\nto keep the sites up while a name does not resolve, {advice_for_names(with_resolvers=True)}"
 
 
-def explain(message: str, path: str, text: str, template: str) -> str:
+def explain(message: str, path: str, text: str, origins: Origins) -> str:
     """Return the message, followed by a quote of each line of `text` that it names as [path:number].
 
-    A quote names the template's line that made it, if there is exactly one.
+    A quote names the template's line that made it, if that is certain. The first such line comes before the message.
     """
     numbers = dict.fromkeys(int(found) for found in re.findall(rf"\[{re.escape(path)}:(\d{{1,9}})\]", message))
     lines = text.split("\n")
+    headlines = []
     quotes = []
     for number in list(numbers)[:MAX_LINES]:
         if 0 < number <= len(lines) and (line := " ".join(lines[number - 1].split())):
-            origin = template_line(lines[number - 1], template)
-            source = f", from line {origin} of the template" if origin else ""
-            quotes.append(f"line {number} is: {line[:MAX_LINE]}{source}")
-    return without_hashes("\n".join((message, *quotes)))
+            if origin := origins.at(lines, number):
+                headlines.append(f"{origin}: HAProxy refuses this line")
+            quotes.append(f"line {number} is: {line[:MAX_LINE]}{_in_words(origin, origins)}")
+    return without_hashes("\n".join((*headlines[:1], message, *quotes)))
 
 
-def template_line(line: str, template: str) -> int | None:
-    """Return the number of the template's line that made this line; None if no line, or more than one, can have."""
-    wanted = _plain(line)
-    if not wanted:
-        return None
-    sources = [_plain(source) for source in template.split("\n")]
-    same = [number for number, source in enumerate(sources, 1) if source.strip() == wanted]
-    if same:
-        return same[0] if len(same) == 1 else None
-    matching = [number for number, pattern in _patterns(sources) if pattern.fullmatch(wanted)]
-    return matching[0] if len(matching) == 1 else None
-
-
-def _plain(line: str) -> str:
-    return " ".join(line.split())
-
-
-def _patterns(sources: list[str]) -> Iterator[tuple[int, re.Pattern[str]]]:
-    """Yield the number of each template line, with a pattern of the texts that it and the next line can become."""
-    for number, (source, following) in enumerate(zip(sources, [*sources[1:], ""], strict=True), 1):
-        literals = _MADE.split(_SERVER_LINE.sub("server {{}} id {{}}", source.strip()))
-        if source.lstrip().startswith(_JOINED) or sum(len(part.strip()) for part in literals) < _MIN_LITERAL:
-            continue
-        continues = ".*" if following.lstrip().startswith(_JOINED) else ""
-        yield number, re.compile(".*".join(map(re.escape, literals)) + continues)
+def _in_words(origin: Origin | None, origins: Origins) -> str:
+    if origin is None:
+        return ""
+    return f", from line {origin.line} of {'the template' if origin.file == origins.main_file else origin.file}"
 
 
 _LINE_NUMBER = re.compile(r"(?<=:)\d+(?=\])|(?<=line )\d+")

@@ -6,11 +6,12 @@ Only words that are known to be harmless pass, since a mistake can put a passwor
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
-from typing import Final
+from collections.abc import Iterable
+from typing import Final, NamedTuple
 
-from rosterd.proxy.config_text.diagnostics import MAX_LINES, template_line, with_remedies
+from rosterd.proxy.config_text.diagnostics import MAX_LINES, with_remedies
 from rosterd.proxy.config_text.lines import SECTIONS
+from rosterd.proxy.config_text.origins import Origin, Origins
 from rosterd.proxy.runtime_api.free_text import HIDDEN, is_free_text
 from rosterd_node.shared import advice
 from rosterd_node.shared.server_keywords import split_options
@@ -68,31 +69,69 @@ def _is_flag(word: str) -> bool:
     return word.removeprefix("no-").partition("-")[0] in ("check", "backup", "ssl", "agent", "send", "disabled")
 
 
-def refusal_without_values(message: str, path: str = "", text: str = "", template: str = "") -> str:
-    """Return where HAProxy refuses the file at `path`, which has this `text` and is made of this `template`."""
+class RefusedFile(NamedTuple):
+    """A rendered configuration, with the path under which HAProxy names it."""
+
+    path: str
+    text: str
+    origins: Origins
+
+
+class _Place(NamedTuple):
+    """A line that HAProxy names. Keyword and origin are known only for a line of the `RefusedFile`."""
+
+    file_and_line: str
+    keyword: str = ""
+    origin: Origin | None = None
+
+    def __str__(self) -> str:
+        keyword = "" if self.keyword in ("", HIDDEN) else f" `{self.keyword}`"
+        return f"{self.origin or self.file_and_line}{keyword}"
+
+
+def refusal_without_values(message: str, file: RefusedFile | None = None) -> str:
+    """Return where HAProxy refuses a file. That begins with the place in the template, if it is known."""
     causes = ", ".join((*(each for each in _CAUSES if each in message), *_LINE_OF_FILE.findall(message)[:1]))
-    places = "; ".join(places_in(message, path, text, template))
-    refusal = f"HAProxy refuses {places or 'it'}{causes and f' ({causes})'}"
-    return with_remedies(f"{refusal}; {run_check()}")
+    places = _places_in(message, file)
+    if places and (first := places[0]).origin:
+        subject = "this line" if first.keyword == HIDDEN else f"this `{first.keyword}` line"
+        refusal = f"{first.origin}: HAProxy refuses {', and '.join((subject, *map(str, places[1:])))}"
+    else:
+        refusal = f"HAProxy refuses {'; '.join(map(str, places)) or 'it'}"
+    return with_remedies(f"{refusal}{causes and f' ({causes})'}; {run_check()}")
 
 
 def warnings_without_values(warnings: Iterable[str]) -> list[str]:
     """Return the place of each warning of HAProxy."""
     found = []
     for warning in warnings:
-        details = ", ".join((*places_in(warning), *(each for each in _CAUSES if each in warning)))
+        details = ", ".join((*map(str, _places_in(warning)), *(each for each in _CAUSES if each in warning)))
         found.append(f"HAProxy warns{details and f' ({details})'}; {run_check()}")
     return list(dict.fromkeys(found))
 
 
-def places_in(message: str, path: str = "", text: str = "", template: str = "") -> Iterator[str]:
-    """Yield the files and lines that a message names. Those of `path` get their keyword and their origin."""
-    lines = text.split("\n")
-    for file, number in list(dict.fromkeys(_PLACE.findall(message)))[:MAX_LINES]:
-        line = "".join(lines[int(number) - 1 : int(number)]) if file == path else ""
-        keyword = f" `{line_keyword(line)}`" if line.strip() else ""
-        origin = template_line(line, template)
-        yield f"{file}:{number}{keyword}{f', from line {origin} of the template' if origin else ''}"
+def _places_in(message: str, file: RefusedFile | None = None) -> list[_Place]:
+    """Return the first lines that a message names, those with an origin first. The lines of one loop count as one."""
+    lines = file.text.split("\n") if file else []
+    places: dict[str, _Place] = {}
+    for path, number in list(dict.fromkeys(_PLACE.findall(message)))[:MAX_LINES]:
+        place = _Place(f"{path}:{number}")
+        line = "".join(lines[int(number) - 1 : int(number)])
+        if file and path == file.path and line.strip():
+            place = place._replace(keyword=line_keyword(line), origin=file.origins.at(lines, int(number)))
+        places.setdefault(str(place), place)
+    return sorted(places.values(), key=lambda place: place.origin is None)
+
+
+def with_origins(message: str, file: RefusedFile) -> str:
+    """Return a message of the daemon's own, with the template's places for the first ones of the rendered file."""
+    lines = file.text.split("\n")
+
+    def origin(found: re.Match[str]) -> str:
+        place = file.origins.at(lines, int(found[1]))
+        return f"{place}:" if place else found[0]
+
+    return re.sub(rf"\[{re.escape(file.path)}:(\d+)\] :", origin, message, count=MAX_LINES)
 
 
 def run_check() -> str:

@@ -13,6 +13,7 @@ An edit that cannot be read never becomes a revision: `config/editing/edits.py` 
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TypeVar
@@ -36,6 +37,7 @@ from rosterd.errors import (
     TemplateError,
 )
 from rosterd.model import Reload
+from rosterd.proxy.config_text.without_values import RefusedFile
 from rosterd.proxy.failure_text import failure_for_log
 from rosterd.proxy.installer import Applied
 from rosterd.reconcile.config_on_disk import ConfigOnDisk
@@ -238,7 +240,8 @@ class Verdicts:
 
     async def _explained(self, error: ProxyError, outcome: Outcome) -> str:
         """Return where HAProxy has failed, and keep the text for the operator."""
-        message = failure_for_log(error, str(self._config_path), outcome.text, outcome.revision.template.source)
+        file = RefusedFile(str(self._config_path), outcome.text, outcome.revision.template.own_lines.origins())
+        message = await asyncio.to_thread(failure_for_log, error, file)  # it may search a large template
         return await self._with_saved_copy(message, outcome.text)
 
     async def _with_saved_copy(self, message: str, config: str) -> str:
