@@ -6,6 +6,7 @@ import pytest
 
 from rosterd.config.review.old_lines import client_ports_by_backend
 from rosterd.config.review.repeated_writes import repeated_writes
+from rosterd.config.review.stick_tables import emptied_tables
 from rosterd.proxy.config_text.origins import Origins
 from rosterd.proxy.config_text.proxies import proxies_in
 
@@ -32,6 +33,7 @@ def origins(backends):
 REVIEWS = {
     "origins": origins,
     "writes": lambda backends: list(repeated_writes(proxies_in(file_of(backends)), meant=())),
+    "tables": lambda backends: list(emptied_tables(proxies_in(file_of(backends)), "", joins_reload=True)),
     "ports": lambda backends: list(filter(None, client_ports_by_backend(proxies_in(file_of(backends))).values())),
 }
 

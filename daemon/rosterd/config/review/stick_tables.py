@@ -5,6 +5,7 @@ A table for a rate limit has no such rule.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 
 from rosterd.config.review.finding import Finding
@@ -24,11 +25,13 @@ def emptied_tables(proxies: Sequence[Proxy], peers: str, *, joins_reload: bool) 
     """Yield a finding for each such table of a section. `peers` names the file's section of peers, if any."""
     kind = Kind.JOIN_EMPTIES_TABLE if joins_reload else Kind.RELOAD_EMPTIES_TABLE
     reload = "a reload, which a join or a leave can cause," if joins_reload else "a reload, as after an edit,"
+    without_peers = _tables_without_peers(proxies)
+    awaiting_writer = _tables_awaiting_writer(proxies)
     for proxy in proxies:
         rules = {table_of(rule): rule for rule in proxy.all("stick")}
         for table, rule in rules.items():
-            has_peers = _has_peers(table, proxies)
-            if _has_only_backups(proxy) and not (has_peers and _awaits_writer(table, proxies)):
+            has_peers = table not in without_peers
+            if _has_only_backups(proxy) and not (has_peers and table in awaiting_writer):
                 fact = (
                     f"in {proxy.title}, {reload} can lose the server that `stick` has chosen, so the first `backup` "
                     "line gets new connections, and a database has two writers"
@@ -39,10 +42,9 @@ def emptied_tables(proxies: Sequence[Proxy], peers: str, *, joins_reload: bool) 
                 yield Finding(kind, fact, _lines_for_peers(table, peers), rule.text)
 
 
-def _has_peers(table: str, proxies: Sequence[Proxy]) -> bool:
+def _tables_without_peers(proxies: Sequence[Proxy]) -> set[str]:
     """A table that no proxy defines is in a section `peers`, or HAProxy refuses the file."""
-    lines = (line for proxy in proxies if proxy.name == table for line in proxy.all("stick-table"))
-    return all("peers" in line.words for line in lines)
+    return {proxy.name for proxy in proxies if any("peers" not in line.words for line in proxy.all("stick-table"))}
 
 
 def _has_only_backups(proxy: Proxy) -> bool:
@@ -52,15 +54,16 @@ def _has_only_backups(proxy: Proxy) -> bool:
     return are_backups and "allbackups" not in map(name_of, proxy.all("option"))
 
 
-def _awaits_writer(table: str, proxies: Sequence[Proxy]) -> bool:
-    """Return whether an old worker keeps the table's entry, and connections to a new worker wait for it."""
-    is_tracked = is_awaited = False
+def _tables_awaiting_writer(proxies: Sequence[Proxy]) -> set[str]:
+    """Return the tables whose entry an old worker keeps, and for which connections to a new worker wait."""
+    tracked, awaited = set[str](), set[str]()
     for proxy in proxies:
         for line in proxy.all("tcp-request"):
             text = " ".join(line.words)
-            is_tracked |= " track-sc" in text and (table in line.words or proxy.name == table)
-            is_awaited |= f"table_server_id({table})" in text
-    return is_tracked and is_awaited
+            if " track-sc" in text:
+                tracked.update((proxy.name, *line.words))
+            awaited.update(re.findall(r"table_server_id\(([^()]*)\)", text))
+    return tracked & awaited
 
 
 def _lines_for_peers(table: str, peers: str) -> str:
