@@ -10,6 +10,7 @@ import pytest
 
 from rosterd.proxy.lists.entries import MAX_ENTRIES
 from testbed.balancer import Balancer, replace
+from tests.support import applying
 
 TEMPLATE = """\
 {%% extends "rosterd:shipped" %%}
@@ -110,6 +111,28 @@ def test_entries_outlast_a_rejected_file_but_not_one_that_is_too_large(site):
     site.reload("--if-changed")
     assert [site.request(client=client).status for client in ("10.0.0.1", "198.51.100.1")] == [429, 200]
     site.wait_counts({site.bans: None})
+
+
+def test_apply_and_its_rollback_keep_a_ban(tmp_path):
+    def listed():
+        return set(haproxy.ask(f"show acl {site.etc}/bans.lst").split()[1::2])
+
+    with applying.edited(tmp_path, webs=1) as site:
+        haproxy, file = site.balancer.haproxy, site.public / "bans.lst"
+        file.write_text("192.0.2.1\n")
+        site.add_rule(file.name)
+        site.load_directly()
+        haproxy.ask(f"add acl {site.etc}/bans.lst 198.51.100.1")
+        worker = site.balancer.running().pid
+
+        file.write_text("192.0.2.2\n")
+        assert applying.apply(site)["changed"]
+        assert (listed(), site.balancer.running().pid) == ({"192.0.2.2", "198.51.100.1"}, worker)
+
+        file.write_text("192.0.2.3\n")
+        site.replace(applying.TEMPLATE, applying.GOOD_CHECK, applying.WRONG_CHECK)
+        assert "restored" in applying.apply(site)["error"]
+        assert listed() == {"192.0.2.2", "198.51.100.1"}
 
 
 @contextmanager

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import re
+import socket
 import time
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
@@ -19,7 +21,6 @@ from rosterd.cli.queries import AdminAddress, admin_of
 from rosterd.cli.reload import STATUS, request_reload
 from rosterd.errors import DaemonUnreachable, EditRefused, ProxyError, ProxyGarbled, SettingsError
 from rosterd.escaping import escaped
-from rosterd.proxy.process import listening_process
 from rosterd.proxy.socket import HAProxySocket
 from rosterd_node.shared import advice
 
@@ -102,7 +103,10 @@ class HAProxy:
     runtime_socket: Path
 
     def runs(self) -> bool:
-        return listening_process(self.runtime_socket) is not None
+        """Since HAProxy 3.1, the process that has opened the socket is the first worker, which a reload ends."""
+        with socket.socket(socket.AF_UNIX) as client:
+            client.setblocking(False)
+            return client.connect_ex(str(self.runtime_socket)) in (0, errno.EAGAIN)
 
     def worker(self) -> Worker:
         """Return the worker with its servers. Raises `ProxyError`."""
