@@ -300,6 +300,7 @@ class FileTracker:
             raise
         if pid == self._worker:
             self._unsure.pop(name, None)
+            self.torn -= {name}
             await self._note_loaded(pid, {**self._record.loaded, name: digest}, self.references)
             self.needs_check &= bool(self.changed or self.rejections or self.copies_in_use)
 
