@@ -25,6 +25,7 @@ SUITES: Final = (
     Suite(
         "contract",
         (
+            f"{_CONTRACT}/test_list_contract.py",
             f"{_CONTRACT}/test_proxy_contract.py",
             f"{_CONTRACT}/test_render_contract.py",
             f"{_CONTRACT}/test_runtime_contract.py",
@@ -49,6 +50,7 @@ SUITES: Final = (
             f"{_INTEGRATION}/test_reload.py",
             f"{_INTEGRATION}/test_handover.py",
             f"{_SCENARIOS}/test_kept_health.py",
+            f"{_SCENARIOS}/test_run_time_entries.py",
             f"{_SCENARIOS}/test_daemon_health.py",
             f"{_SCENARIOS}/test_daemon_edits.py",
             f"{_SCENARIOS}/test_daemon_healing.py",
