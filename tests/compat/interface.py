@@ -3,7 +3,7 @@
     python tests/compat/interface.py TREE > tests/compat/interfaces/COMMIT.txt
 
 records a release. It reads the tree's reference pages, which the tree's own tests compare with its code, and imports
-the tree's packages for the rest. It imports nothing of the present tests, so that it runs with any release.
+the tree's packages for the rest. It imports nothing of the present tests, so that it runs with the last release.
 """
 
 import contextlib
@@ -18,28 +18,17 @@ import sys
 import typing
 from pathlib import Path
 
-from typer import Typer
-from typer.main import get_command
-
 
 def items(tree):
     """Return the items of a tree whose packages are the ones on `sys.path`, without those of templates."""
     readers = settings, commands, node_commands, exit_codes, routes, metrics, events, alerts, queries, library
-    if (tree / "daemon" / "rosterd_ctl").exists():
-        readers += rosterctl, scripts, compose_keys, labels, host_folders, programs_in_images
-    if (tree / "daemon" / "rosterd_node" / "hosts" / "retire.py").exists():  # from 0.6.0 on
-        readers += (imports_in_images,)
-    if (tree / "daemon" / "rosterd_ctl" / "checks" / "kinds.py").exists():  # from 0.9.0 on
-        readers += (checks,)
-    if (tree / "daemon" / "rosterd" / "config" / "review" / "kinds.py").exists():  # from 0.10.0 on
-        readers += (findings,)
+    readers += rosterctl, scripts, compose_keys, labels, host_folders, programs_in_images, imports_in_images
+    readers += checks, findings
     return {item for reader in readers for item in reader(tree)}
 
 
 def reference(tree, name):
-    """Return the path of a reference page. Up to 0.4.0, the manual had no folders."""
-    folder = tree / "docs" / "reference"
-    return folder / name if folder.is_dir() else tree / "docs" / name
+    return tree / "docs" / "reference" / name
 
 
 def rows(page):
@@ -57,15 +46,12 @@ def spans(cell):
 
 
 def settings(tree):
-    """Up to 0.10.0, the page has a column of variables. Later ones state the rule for their names."""
-    page = reference(tree, "settings.md")
-    has_rule = not re.search(r"(?im)^\| key .*variable \|$", page.read_text(encoding="utf-8"))
-    for section, cells in rows(page):
+    for section, cells in rows(reference(tree, "settings.md")):
         key = f"{section}.{spans(cells[0])[0]}"
         yield f"setting {key}"
         yield from (f"setting {key} {word}" for word in spans(cells[1]) if word.startswith('"'))
         yield from (f"variable {name}" for name in spans(cells[-1]) if name.startswith("ROSTERD_"))
-        if has_rule and not section.startswith(("services", "declared")):
+        if not section.startswith(("services", "declared")):
             yield f"variable {importlib.import_module('rosterd.settings.load').variable_of(key)}"
 
 
@@ -78,9 +64,7 @@ def commands_below(path, command):
 
 
 def commands(_tree):
-    app = importlib.import_module("rosterd.cli").app
-    # The first two releases used typer.
-    return commands_below("rosterd", get_command(app) if isinstance(app, Typer) else app)
+    return commands_below("rosterd", importlib.import_module("rosterd.cli").app)
 
 
 def node_commands(tree):
@@ -243,8 +227,8 @@ def imports_in_images(_tree):
 def template_variables(tree):
     """Yield the variables of a release's templates. Those of the present tree are tested by rendering them."""
     found, model = importlib.import_module("rosterd.settings"), importlib.import_module("rosterd.model")
-    is_first = (tree / "daemon" / "rosterd" / "render.py").exists()
-    views = importlib.import_module("rosterd.render" if is_first else "rosterd.config.template_types")
+    folder = "config.templates" if (tree / "daemon" / "rosterd" / "config" / "templates").is_dir() else "config"
+    views = importlib.import_module(f"rosterd.{folder}.template_types")
 
     def names(kind):
         properties = [name for name, each in vars(kind).items() if isinstance(each, property) and name == "endpoint"]
@@ -255,17 +239,15 @@ def template_variables(tree):
         return {*marked, *views.ServiceView.__annotations__}
 
     variables = {
-        "": ["structure", "proxy", "services"] if is_first else names(views.Variables),
-        "proxy.": list(found.ProxySettings.model_fields),
+        "": names(views.Variables),
+        "proxy.": [*found.ProxySettings.model_fields, "server_state_file", "hosts_file", "counters_file"],
         "service.": names(views.ServiceView) if dataclasses.is_dataclass(views.ServiceView) else view_keys(),
         "service.check.": found.CheckSettings.model_fields,
         "server.": [*names(model.Server), "state.value", "address.version"],
+        "tls.": [*found.TlsSettings.model_fields, "folder", "default_file"],
+        "route.": names(views.Route),
+        "balancer.": ["name", "address"],
     }
-    if not is_first:
-        variables["proxy."] += ["server_state_file", "hosts_file", "counters_file"]
-        variables["tls."] = [*found.TlsSettings.model_fields, "folder", "default_file"]
-        variables["route."] = names(views.Route)
-        variables["balancer."] = ["name", "address"]
     return {f"template {prefix}{name}" for prefix, each in variables.items() for name in each}
 
 

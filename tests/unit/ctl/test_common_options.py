@@ -59,7 +59,7 @@ class Engine(BaseHTTPRequestHandler):
         if "rosterd-agent/archive" in self.path:
             body = member_archive()
         elif self.path.endswith(("rosterd-agent/json", "rosterd-balancer/json")):
-            body = json.dumps({"Image": "registrar", "State": {"Running": True}}).encode()
+            body = json.dumps({"Image": "registrar", "Config": {"Labels": None}, "State": {"Running": True}}).encode()
         elif self.path.endswith("/info"):
             body = json.dumps({"SystemTime": "2026-01-01T00:00:00Z"}).encode()
         elif not self.path.endswith("/version"):
