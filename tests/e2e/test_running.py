@@ -23,7 +23,6 @@ from tests.support.documented import RUNNING
 pytestmark = [needs_lab, pytest.mark.minutes]
 
 FIRST_WITH_EXAMPLE = "93adad50"
-FIRST_WITH_SCRIPT = "123b0d65"
 SETTINGS = "rosterd/rosterd.toml"
 READS_AND_WRITES = ("GET", "POST")
 STATS = "\nlisten stats\n    bind :1936\n    stats enable\n    stats uri /\n    stats admin if TRUE\n"
@@ -334,21 +333,6 @@ def test_last_release_is_replaced_after_a_refusal_and_two_interruptions(lab, tmp
         until(lambda: "--wait 120" in balancer.run("docker compose top"), "the drain to begin", every_s=0.5)
     until((balancer.path / "drained").exists, "the drain to end")
     assert (balancer.path / "drained").read_text() == "0\n", (balancer.path / "drain.log").read_text()
-    balancer.until_one_container()
-
-
-@pytest.mark.release
-def test_first_released_script_installs_this_image(lab, tmp_path):
-    balancer = released_balancer(lab, install(FIRST_WITH_SCRIPT, tmp_path))
-    web1 = WebMachine(lab, "web1", balancer.key, [balancer.host])
-    balancer.until_states(web1="UP")
-    with download(lab.stranger, balancer.host.address, web1):
-        with lab.stranger.traffic(balancer.host.address, methods=READS_AND_WRITES) as responses:
-            balancer.run("docker tag present rosterd-balancer; ./replace")
-        assert failed(responses) == []
-        assert balancer.runs_present_image()
-        balancer.assert_not_idle("web1", "-retired-")
-    balancer.run(f"docker exec {BALANCER} rosterd drain --local --force --wait 60 web1")
     balancer.until_one_container()
 
 

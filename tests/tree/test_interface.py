@@ -29,6 +29,7 @@ WITHDRAWN = (
     "command rosterd deploy-step --recover",
     "command rosterd deploy-step --stop-first",
     "command rosterd guard release",
+    "module rosterd_node.fatal",
     "module rosterd_node.hosts.setup --balancer",
     "module rosterd_node.hosts.setup --joined",
     "module rosterd_node.hosts.setup --name",

@@ -7,17 +7,16 @@ import signal
 import socket
 import stat
 import subprocess
-import sys
 import threading
 import time
 from base64 import b64encode
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
 
-from rosterd_node import fatal
+import rosterd_node
 from rosterd_node.agent_settings import keys_of
 from rosterd_node.container import STORED_CONFIGS, await_key, log_collector, make_key, prepare, replace_key
 from rosterd_node.healthy import problem_with
@@ -170,21 +169,20 @@ class TestPrepare:
 class TestFatal:
     """The event listener of supervisord."""
 
-    SCRIPT = str(Path(fatal.__file__).with_suffix(".sh"))
+    SCRIPT = str(Path(rosterd_node.__file__).with_name("fatal.sh"))
     EVENT = "ver:3.0 server:supervisor serial:1 pool:fatal poolserial:1 eventname:{name} len:{length}\n{payload}"
     PAYLOAD = "processname:haproxy groupname:haproxy from_state:BACKOFF"
 
-    def results_of(self, *names: str, command: Sequence[str] = ("sh", SCRIPT)) -> tuple[bool, str, str]:
+    def results_of(self, *names: str) -> tuple[bool, str, str]:
         """Return whether the listener has ended its parent for these events, its answers, and its messages."""
         text = "".join(self.EVENT.format(name=name, length=len(self.PAYLOAD), payload=self.PAYLOAD) for name in names)
-        parent = ["sh", "-c", '"$@"; exit', "sh", *command]
+        parent = ["sh", "-c", '"$@"; exit', "sh", "sh", self.SCRIPT]
         done = subprocess.run(parent, input=text, capture_output=True, text=True, timeout=60, check=False)
         return done.returncode == -signal.SIGTERM, done.stdout, done.stderr
 
-    @pytest.mark.parametrize("command", [("sh", SCRIPT), (sys.executable, "-m", "rosterd_node.fatal")])
-    def test_program_that_cannot_run_ends_the_container(self, command: Sequence[str]) -> None:
+    def test_program_that_cannot_run_ends_the_container(self) -> None:
         """The event is answered, too."""
-        has_ended, answers, messages = self.results_of("PROCESS_STATE_FATAL", command=command)
+        has_ended, answers, messages = self.results_of("PROCESS_STATE_FATAL")
         assert (has_ended, answers) == (True, "READY\nRESULT 2\nOKREADY\n")
         assert messages.startswith("fatal: haproxy cannot run")
 
