@@ -115,8 +115,8 @@ def _common_length(one: bytes, other: bytes) -> int:
 
 def _any_occurs(keys: set[bytes], content: bytes) -> bool:
     """Return False only if no line of the content has one of these keys."""
-    if content and len(keys) > _FEW_KEYS:
-        return True
+    if len(keys) > _FEW_KEYS:
+        return bool(content)
     return any(re.search(re.escape(key) + rb"(?![^ \t\r\n\0])", content) for key in keys)
 
 
