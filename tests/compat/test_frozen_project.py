@@ -5,12 +5,13 @@ import json
 import shutil
 import subprocess
 import sys
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from dataclasses import replace
 
 import pytest
 
 from rosterd.serf.stored_lists import read_lists, read_retired, write_lists
+from rosterd_ctl.errors import Refused
 from rosterd_ctl.planning.plan import Action, Request
 from rosterd_ctl.planning.restart import restart_request
 from rosterd_ctl.planning.rollback import rollback_target
@@ -27,7 +28,7 @@ from rosterd_ctl.state.history_format import parse_history, text_of
 from rosterd_ctl.state.survey import survey
 from rosterd_node.hosts.config import read_stored
 from tests.compat.frozen_engine import CHECKOUT, FROZEN, Record, content_of, frozen_engine, lost_in
-from tests.compat.releases import LAST, PRESENT, V0_5, V0_6, V0_7, V0_8, V0_9, V0_10, V0_11, V0_12, since, sparing
+from tests.compat.releases import LAST, PRESENT, V0_5, V0_6, V0_8, V0_9, since
 from tests.support.plans import CheckedPlan
 
 pytestmark = pytest.mark.stored_data
@@ -113,6 +114,12 @@ def rosterctl(release, arguments, folder):
     return subprocess.run(
         command, cwd=folder, env=release.environ, input="", capture_output=True, text=True, timeout=90, check=False
     )
+
+
+def test_only_a_host_of_the_last_release_passes_the_gate(record, engines):
+    refusal = pytest.raises(Refused, match=r"web1 is older than .* `rosterctl setup`")
+    with connect(engines["web1"]) as engine, nullcontext() if record.name == LAST else refusal:
+        member_at("ssh://web1", engine).require_current()
 
 
 def test_history_opens_whole_and_is_written_back_equal(history, stored):
