@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from rosterd_node.files import Rights, replace_file
 from testbed.balancer import Balancer, Json
 from tests.support.own_file import HEAD, backend
 
@@ -36,9 +37,10 @@ class Edited:
 
     def load_directly(self) -> None:
         """Have HAProxy run the operator's files in a new worker, without `apply`."""
-        shutil.copytree(self.public, self.etc, dirs_exist_ok=True)
+        shutil.copytree(self.public, self.etc, dirs_exist_ok=True, copy_function=_replace_if_other)
         done = self.balancer.daemon.command("reload")
         assert done.returncode == 0, done.stderr
+        self.balancer.until(lambda: not self.balancer.daemon.status()["changed_files"], "HAProxy to have all files")
         self.balancer.wait_converged()
 
     def installed(self) -> dict[str, tuple[bytes, int]]:
@@ -55,6 +57,13 @@ class Edited:
         """Refuse the clients in a list of the balancer's folder."""
         rule = f"    http-request deny if {{ src -f {self.etc / name} }}\n"
         self.replace(TEMPLATE, "    default_backend", f"{rule}    default_backend")
+
+
+def _replace_if_other(source: str, target: str) -> None:
+    """For a file that has just been rewritten in place, a reload may take the last complete copy."""
+    content = Path(source).read_bytes()
+    if not Path(target).exists() or Path(target).read_bytes() != content:
+        replace_file(Path(target), content, Rights(0o644))
 
 
 def apply(site: Edited, *options: str) -> Json:
