@@ -16,7 +16,18 @@ from rosterd.system.state_writer import StateWriters
 from rosterd_node.member import join_token
 from testbed import forked_rosterd
 from tests.compat import interface
-from tests.compat.releases import IN_ORDER, LAST, PRESENT, TREE, V0_1, V0_1B, V0_2, ShippedBalancer, recorded_interface, sparing
+from tests.compat.releases import (
+    IN_ORDER,
+    LAST,
+    PRESENT,
+    TREE,
+    V0_1,
+    V0_1B,
+    V0_2,
+    ShippedBalancer,
+    recorded_interface,
+    sparing,
+)
 from tests.support.certificate import Certificate
 
 MEMBERS = [
