@@ -11,6 +11,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Final, NamedTuple
 
+from rosterd.proxy.config_text.kept_tables import without_kept_tables
+
 _MADE: Final = re.compile(r"\{%[-+]?\s*(?:if|for)\b.*\{%[-+]?\s*end(?:if|for)\b.*?%\}|\{\{.*?\}\}|\{%.*?%\}|\{#.*?#\}")
 """The parts of a line that the template engine replaces; a condition or loop within one line counts as one part."""
 
@@ -116,7 +118,7 @@ class _File:
 
 
 def _plain(line: str) -> str:
-    return " ".join(line.split())
+    return " ".join(without_kept_tables(line).split())
 
 
 def _patterns(lines: list[str]) -> Iterator[tuple[int, _Pattern]]:

@@ -4,6 +4,7 @@ import pytest
 
 from rosterd.proxy.config_text.kept_tables import PEERS, with_kept_tables, without_kept_tables
 from rosterd.proxy.config_text.lines import lines_with
+from rosterd.proxy.config_text.origins import Origins
 from rosterd.proxy.config_text.parser import frame_digest, read_contents
 
 SOCKET = "/run/rosterd/haproxy.sock"
@@ -52,3 +53,8 @@ def test_lines_are_added_once_and_are_no_reason_to_reload():
     assert with_kept_tables(text, SOCKET) == text
     assert without_kept_tables(f"{text}# more\n") == f"{STICKY}# more\n"
     assert frame_digest(read_contents(text, {})) == frame_digest(read_contents(STICKY, {}))
+
+
+def test_error_in_a_table_still_names_the_line_of_the_template():
+    table = with_kept_tables(STICKY, SOCKET).splitlines()[1]
+    assert Origins({"own.j2": STICKY}).place_of(table) == "own.j2:2"
