@@ -94,6 +94,40 @@ backend slots
         assert endpoint(balancer, "slots/slot2") == "0.0.0.0:1"
 
 
+def test_edit_that_is_undone_ends_nothing(tmp_path, servers):
+    former, leader, _ = servers
+    backends = f"""{LOOP}\
+backend leader
+    server leader {at(former)}
+backend weighed
+    server zero {at(former)} weight 10
+    server out {at(former)} maxconn 7
+    server raised {at(leader)} weight 0
+"""
+    with Adopted(tmp_path, backends) as site:
+        balancer = site.balancer
+        site.start()
+        balancer.wait_converged()
+        move(balancer, "leader/leader", leader)
+        balancer.haproxy.ask("set weight weighed/zero 0; set weight weighed/raised 9; disable server weighed/out")
+        for right, wrong in [
+            (f"server leader {at(former)}", f"server leader {former.address}:2"),
+            ("weight 10", "weight 50"),
+            ("maxconn 7", "maxconn 8"),
+            ("backend weighed\n", "backend weighed\nbackend renamed\n"),
+        ]:
+            site.edit(right, wrong)
+            site.reload()
+            site.edit(wrong, right)
+            assert endpoint(balancer, "leader/leader") == at(leader), wrong
+            assert weights(balancer) == {"zero": 0, "out": 1, "raised": 9}, wrong
+            assert site.state("out", "weighed") is AdminState.MAINT, wrong
+
+        site.edit(f"server leader {at(former)}", f"server leader {at(leader)}")
+        site.edit(f"server leader {at(leader)}", f"server leader {at(former)}")
+        assert endpoint(balancer, "leader/leader") == at(former), "after the line has followed, this is a failback"
+
+
 def test_address_of_a_hand_edit_is_not_kept(tmp_path, servers):
     written, edited, _ = servers
     with Adopted(tmp_path, f"{LOOP}backend leader\n    server leader {at(written)}\n") as site:

@@ -107,7 +107,7 @@ class Installer:
     ) -> None:
         self.file = file
         self.referenced = referenced or FileTracker(Store(file.path, file.state_dir), _no_references, StateWriters())
-        self.kept = KeptState(master, file)
+        self.kept = KeptState(master, file, clock)
         self._checker = checker
         self.master = master
         self._clock = clock

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Container, Mapping
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import NamedTuple
 
@@ -18,11 +18,12 @@ from rosterd.errors import ConfigFileError, ProxyError
 from rosterd.model import RunningServer, ServerKey
 from rosterd.model.running import WAIT_SERVER
 from rosterd.proxy.config_file import ConfigFile
-from rosterd.proxy.config_text.carried_state import CarriedState, carried_state
+from rosterd.proxy.config_text.carried_state import CarriedState, carried_state, with_undone_states
 from rosterd.proxy.config_text.environment import after_reload
 from rosterd.proxy.config_text.moved_servers import Moves, moved_servers, with_moves
 from rosterd.proxy.config_text.server_definitions import Configuration
 from rosterd.proxy.config_text.state_file import NO_HEALTH, content_of, reads_server_state
+from rosterd.proxy.config_text.undone_edits import EndedByEdits, Undone, undone_edits
 from rosterd.proxy.name_lookups import NameLookups
 from rosterd.proxy.old_process import Ask, read_environment, read_old_process, resolve_names
 from rosterd.proxy.referenced_files.references import without_copies
@@ -44,6 +45,7 @@ class LastState:
 
     backends: Mapping[str, Mapping[str, RunningServer]] | None
     kept_down: int
+    ended: EndedByEdits = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +62,8 @@ class ReloadContext:
     lookups: NameLookups
     warm: Container[ServerKey] | None
     from_files: bool
+    ended: EndedByEdits
+    now: float
 
 
 class _Carried(NamedTuple):
@@ -68,6 +72,7 @@ class _Carried(NamedTuple):
     state: CarriedState
     moves: Moves
     text: str
+    ended: EndedByEdits
 
 
 @asynccontextmanager
@@ -98,7 +103,7 @@ async def kept_servers(
     async with _moves_in_file(file, text, carried):
         try:
             is_written = _write(file, content_of(rows.values()))
-            yield LastState(backends, kept_down if is_written else 0)
+            yield LastState(backends, kept_down if is_written else 0, carried.ended)
         finally:
             _write(file, NO_HEALTH)
 
@@ -114,16 +119,22 @@ async def _read_carried(ask: Ask, file: ConfigFile, text: str, context: ReloadCo
 
     static = frozenset() if context.from_files else await in_thread(work, partial(_static, new, context.members))
     moves = await in_thread(work, partial(moved_servers, process.servers_state, old, new, static)) if static else {}
-    if moves and not await _has_loaded(ask, file, running_text):
-        moves = {}
-    if moves:  # to the rules for health and manual states, these servers then stay where their lines put them
-        text = await in_thread(work, partial(with_moves, text, new.environment, moves))
+    undone = Undone({}, (), {})
+    if not context.from_files:
+        judge = partial(undone_edits, context.ended, process.servers_state, old, new, members=context.members)
+        undone = await in_thread(work, partial(judge, kept=moves, now=context.now))
+    if (moves or undone.ended or undone.moves) and not await _has_loaded(ask, file, running_text):
+        moves, undone = {}, Undone({}, (), {})
+    all_moves = {**undone.moves, **moves}
+    if all_moves:  # to the rules for health and manual states, these servers then stay where their lines put them
+        text = await in_thread(work, partial(with_moves, text, new.environment, all_moves))
         moved_old = await in_thread(work, partial(with_moves, running_text, old.environment, moves))
         new = Configuration(without_copies(text), new.environment)
         process = replace(process, config=Configuration(moved_old, old.environment))
 
     decide = partial(carried_state, process, new, context.members, resolved, context.warm, keeping_weight=static)
-    return _Carried(await in_thread(work, decide), moves, text)
+    state = with_undone_states(await in_thread(work, decide), undone.states, new)
+    return _Carried(state, all_moves, text, undone.ended)
 
 
 def _static(config: Configuration, members: Container[ServerKey]) -> frozenset[ServerKey]:

@@ -6,6 +6,7 @@
 | manual states of static servers | the server state file | keeps them | `kept_servers` |
 | a static server's weight | the server state file | drops it | `kept_servers` |
 | a static server's address and port | the configuration file, for this reload alone | drops them | `kept_servers` |
+| what an edit of its line has ended | the same ways, if that edit is undone | drops it | `config_text/undone_edits` |
 | the tables of `stick` rules | HAProxy's `peers`, in neither step | keeps them | `config_text/kept_tables` |
 | the run-time entries of lists and maps | the runtime API, after the reload | drops them | `lists/run_time_entries` |
 | counters | `stats-file` | keeps them | `kept_counters` |
@@ -18,12 +19,13 @@ that has to fail its check again. Only an address that cannot be written fails t
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Container, Mapping
+from collections.abc import AsyncIterator, Callable, Container, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from dataclasses import dataclass
 
 from rosterd.model import RunningServer, ServerKey
 from rosterd.proxy.config_file import ConfigFile
+from rosterd.proxy.config_text.undone_edits import EndedByEdits
 from rosterd.proxy.kept_counters import kept_counters
 from rosterd.proxy.kept_servers import LastState, ReloadContext, kept_servers
 from rosterd.proxy.lists.run_time_entries import ReadEntries, RunTimeEntries
@@ -43,7 +45,7 @@ class Kept:
 class KeptState:
     """Serves one reload at a time. The public attributes are inputs for the next one."""
 
-    def __init__(self, master: Master, file: ConfigFile) -> None:
+    def __init__(self, master: Master, file: ConfigFile, clock: Callable[[], float]) -> None:
         self.members: Container[ServerKey] = ()
         """The members' servers. All others are static."""
         self.polled: Mapping[str, Mapping[str, RunningServer]] = {}
@@ -57,6 +59,8 @@ class KeptState:
         self.lookups = NameLookups()
         self._master = master
         self._file = file
+        self._clock = clock
+        self._ended: EndedByEdits = {}
 
     @asynccontextmanager
     async def read_before(self, processes: Processes, running_text: str, text: str) -> AsyncIterator[Kept]:
@@ -64,7 +68,16 @@ class KeptState:
 
         The end of the block removes what was written for that reload, also if it has failed.
         """
-        context = ReloadContext(running_text, self.members, self.polled, self.lookups, self.warm, self.from_files)
+        context = ReloadContext(
+            running_text=running_text,
+            members=self.members,
+            polled=self.polled,
+            lookups=self.lookups,
+            warm=self.warm,
+            from_files=self.from_files,
+            ended=self._ended,
+            now=self._clock(),
+        )
         reading: AbstractAsyncContextManager[ReadEntries | None] = nullcontext()
         if self.entries is not None and processes.workers and not self.from_files:
             reading = self.entries.read_before(processes.workers[0].pid, running_text, text)
@@ -77,5 +90,6 @@ class KeptState:
 
     async def restore_after(self, kept: Kept, proof: ReloadProof) -> None:
         """Give the proven worker what it could not read at its start. Call this within the block of `read_before`."""
+        self._ended = kept.servers.ended
         if self.entries is not None and kept.entries is not None:
             await self.entries.restore_after(kept.entries, proof.worker_pid)

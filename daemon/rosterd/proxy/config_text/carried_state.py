@@ -137,6 +137,18 @@ def carried_state(
     return CarriedState(rows, kept_down, backends)
 
 
+def with_undone_states(carried: CarriedState, states: Collection[HealthRow], new: Configuration) -> CarriedState:
+    """Add the weights and manual states that static servers had with their lines of `new`: see `undone_edits`."""
+    rows = dict(carried.rows)
+    for shown in states:
+        line = common_definition(new.servers.get(shown.key, ()))
+        if line and line.endpoint:
+            server = _Server(shown, line, line.endpoint, new, new, backend_serves=False)
+            if row := _with_weight(_with_manual_state(rows.get(shown.key), server, members=()), server):
+                rows[shown.key] = row
+    return carried._replace(rows=rows)
+
+
 def address_changes(
     process: OldProcess, members: Container[ServerKey], resolved: Mapping[str, Answer]
 ) -> list[AddressChange]:
@@ -201,7 +213,7 @@ def _staying_servers(
     """Yield the servers that may have something to carry, and whose new line is certain."""
     for shown in health_rows(old.servers_state, also):
         lines = new.servers.get(shown.key, ())
-        if len(lines) > 1 and _is_unedited(shown.key, old.config, new) and old.config.conditions <= new.conditions:
+        if len(lines) > 1 and is_unedited(shown.key, old.config, new) and old.config.conditions <= new.conditions:
             lines = [each for each in lines if _may_have_made(each, shown)]  # `.if` chooses as before
         line = common_definition(lines)
         if line and line.endpoint and shown.server != WAIT_SERVER:
@@ -215,7 +227,7 @@ def _is_misread(server: _Server) -> bool:
     return server.has_moved and not any(_is_at(server.shown, each.endpoint) for each in server.old_lines)
 
 
-def _is_unedited(key: ServerKey, old: Configuration, new: Configuration) -> bool:
+def is_unedited(key: ServerKey, old: Configuration, new: Configuration) -> bool:
     """True if the server's own lines have the same words, and no variable has changed their endpoint."""
     before, after = ({(each.words, each.endpoint) for each in config.servers.get(key, ())} for config in (old, new))
     return before == after
@@ -319,6 +331,12 @@ _AS_ITS_LINE_SAYS = (0, DISABLED_BY_LINE | FORCED_MAINT)
 _SET_ASIDE = FORCED_MAINT | FORCED_DRAIN
 
 
+def has_own_state(shown: HealthRow) -> bool:
+    """True if a command has set the server's weight or state."""
+    has_manual_state = shown.admin_bits & (_SET_ASIDE | DISABLED_BY_LINE) not in _AS_ITS_LINE_SAYS
+    return not shown.has_agent and (has_manual_state or shown.weight != shown.initial_weight)
+
+
 def _with_manual_state(row: StateRow | None, server: _Server, members: Container[ServerKey]) -> StateRow | None:
     """Add the state that an operator has set. An `enable server` for a `disabled` line counts too."""
     shown = server.shown
@@ -331,7 +349,7 @@ def _with_manual_state(row: StateRow | None, server: _Server, members: Container
         admin_bits = 0
     else:
         needs_row = admin_bits not in _AS_ITS_LINE_SAYS
-    if not needs_row or not _is_unedited(server.key, server.old, server.new):
+    if not needs_row or not is_unedited(server.key, server.old, server.new):
         return row
     row = row or server.plain_row
     check = row.check._replace(agent_state=CONFIGURED if shown.is_agent_off else 0)
@@ -344,7 +362,7 @@ def _with_weight(row: StateRow | None, server: _Server) -> StateRow | None:
     shown = server.shown
     is_set = shown.weight != shown.initial_weight and not shown.has_agent
     would_lose_drain = shown.initial_weight == 0 and shown.admin_bits & FORCED_DRAIN
-    if not is_set or would_lose_drain or not _is_unedited(server.key, server.old, server.new):
+    if not is_set or would_lose_drain or not is_unedited(server.key, server.old, server.new):
         return row
     return (row or server.plain_row)._replace(weight=shown.weight, initial_weight=shown.initial_weight)
 
