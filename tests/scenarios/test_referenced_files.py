@@ -206,6 +206,27 @@ def test_map_waits_for_the_edit_that_adds_its_backend(site):
     assert (site.blocks(NEW, "/added"), site.daemon.events("list.updated")) == (True, [])
 
 
+def test_rejected_edit_holds_up_only_the_map_that_names_its_backend(site):
+    routes = site.lists / "routes.map"
+    routes.write_text("")
+    rule = f"    use_backend %[path,map_str({routes})] if {{ path,map_str({routes}) -m found }}"
+    site.set_template(in_frontend=rule)
+    site.serve()
+    good = site.template.read_text() + "{% block sections %}\nbackend added\n    http-request deny\n{% endblock %}\n"
+    site.edit_template(good.replace("backend added", "backend added\n    bogus"))
+    site.daemon.wait_event("config.candidate_rejected")
+    replace(routes, "/known nodes\n")
+    site.until(lambda: "/known" in site.haproxy.ask(f"show map {routes}"), "the route to a backend that exists")
+    replace(routes, "/known nodes\n/added added\n")
+    site.changed_file("rejected edit")
+    site.append(NEW)
+    site.until(lambda: site.blocks(NEW), "the ban")
+    assert site.daemon.command("reload", "--if-changed").returncode != 0
+    assert "/added" not in site.haproxy.ask(f"show map {routes}")
+    site.edit_template(good)
+    site.until(lambda: site.blocks(THIRD, "/added"), "the route to the new backend")
+
+
 def test_request_ends_although_the_list_keeps_growing(site):
     def grow():
         for number in range(400):

@@ -3,24 +3,18 @@
 from __future__ import annotations
 
 import os
-import re
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from rosterd.cli.apply.edit import Change
 from rosterd.config.listeners import binds_of
 from rosterd.model import Endpoint
+from rosterd.proxy.config_text.mapped_backends import dead_ends, map_rules
 from rosterd.proxy.config_text.proxies import Proxy, proxies_in
 from rosterd.proxy.referenced_files.references import references_in, without_copies
-
-_BY_MAP: Final = re.compile(
-    r"(?P<prefix>[\w.:-]*)%\[.*,map(?:_(?:str|beg|sub|dir|dom|end|reg|ip|int))?"
-    r"""\(["']?(?P<file>[^,)"']+)["']?(?:,["']?(?P<default>[^)"']*)["']?)?\)\](?P<suffix>[\w.:-]*)"""
-)
-"""A name for `use_backend` whose last converter is a map."""
 
 
 class Routes(NamedTuple):
@@ -37,23 +31,20 @@ def routes_in(text: str, config_file: Path) -> Routes:
     """Return the routes of a rendered configuration, with its maps as they are on the disk."""
     text = without_copies(text)
     proxies = proxies_in(text)
-    backends = {each.name for each in proxies if each.head.has_servers}
     binds = {each.name: found for each in proxies if (found := list(binds_of(each)))}
     endpoints = {
         name: [(str(address), port) for bind in found if bind for address, port in bind.endpoints]
         for name, found in binds.items()
     }
     paths = {name: each.path for name, each in references_in(text, config_file, Path("/"), os.environ).items()}
-    dead_ends = {name: file for name, file in _mapped_names(proxies, paths) if name not in backends}
-    return Routes(endpoints, any(None in found for found in binds.values()), dead_ends)
+    return Routes(endpoints, any(None in found for found in binds.values()), dict(_dead_ends(proxies, paths)))
 
 
-def _mapped_names(proxies: Iterable[Proxy], paths: Mapping[str, Path]) -> Iterator[tuple[str, str]]:
-    targets = {name for each in proxies for line in each.all("use_backend") for name in line.words[1:2]}
-    for rule in filter(None, map(_BY_MAP.fullmatch, sorted(targets))):
-        values = _values_in(paths[rule["file"]]) if rule["file"] in paths else set()
-        for value in sorted(filter(None, {*values, rule["default"]})):
-            yield f"{rule['prefix']}{value}{rule['suffix']}", rule["file"]
+def _dead_ends(proxies: Sequence[Proxy], paths: Mapping[str, Path]) -> Iterator[tuple[str, str]]:
+    for rule in map_rules(proxies):
+        values = _values_in(paths[rule.file]) if rule.file in paths else set()
+        for name in dead_ends(rule, {*values, rule.default}, proxies):
+            yield name, rule.file
 
 
 def _values_in(file: Path) -> set[str]:

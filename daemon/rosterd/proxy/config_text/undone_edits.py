@@ -68,7 +68,7 @@ def undone_edits(  # noqa: PLR0913  keyword-only facts of the reload
         move = moves.get(key)
         is_ended = move is not None and key not in kept and not _spells_out(new, key, move)
         ended[key] = Ended(old, move if is_ended else None, states.get(key), now)
-    return Undone({key: move for key, move in back.items() if move}, back_states, ended)
+    return Undone(back, back_states, ended)
 
 
 def _spells_out(config: Configuration, key: ServerKey, move: Move) -> bool:

@@ -47,8 +47,7 @@ class EntryCounts:
     def look(self, worker: int | None) -> None:
         """Take note of the worker that responds. Each pass calls this."""
         if worker != self._worker:
-            self._worker = worker
-            self._counts = {}
+            self._worker = worker  # a reload keeps the entries, so their counts stand until the next one
             self._next_at = min(self._next_at, self._clock() + MIN_GAP_S)
         if worker is not None and self._clock() >= self._next_at and self._lists():
             self._is_due.set()

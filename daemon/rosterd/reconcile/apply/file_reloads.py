@@ -45,6 +45,7 @@ CHECK_GAP_FACTOR: Final = 10
 """The pause after a check of changed files, as a multiple of its duration. A large list takes HAProxy seconds."""
 
 _OTHER_CHANGE: Final = "another change is being applied"
+_HELD: Final = "it names a backend that HAProxy lacks, and waits until the rejected edit is corrected or undone"
 
 
 @dataclass(slots=True)
@@ -153,8 +154,9 @@ class FileReloads:
         tracker = self._tracker
         request = self._request
         await self._update_tracker(running)
-        self._lists.look(running and running.pid)
-        self._counts.look(running and running.pid)
+        worker = running.pid if running else None
+        self._lists.look(worker)
+        self._counts.look(worker)
         self._update_debounces()
         plan = None
         self._obstacle = ""
@@ -278,6 +280,8 @@ class FileReloads:
         lacking = self._lacking_for(request, running)
         if not request.is_forced and (pending := [name for name in self._lists.pending if name in lacking]):
             self._obstacle = f"{pending[0]} is being applied"
+            if held := self._lists.held:
+                self._answer(number, "failed", f"{held[0]}: {_HELD}")
             return None
         has_reloaded = self._history.succeeded > request.reloads and not request.from_files  # others keep everything
         if not lacking and (has_reloaded or not request.is_forced):
@@ -338,6 +342,8 @@ class FileReloads:
                 found.append(ChangedFile(name, errors[name], is_rejected=True))
             elif name in unfinished:
                 found.append(ChangedFile(name, "its writer has not finished"))
+            elif name in self._lists.held:
+                found.append(ChangedFile(name, _HELD))
             elif name in pending:
                 waits_for_edit = self._lists.waits_for_edit
                 found.append(ChangedFile(name, _OTHER_CHANGE if waits_for_edit else "it has just changed"))

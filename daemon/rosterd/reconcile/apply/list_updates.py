@@ -5,6 +5,7 @@
 | that was renamed into place, or appended to | at once, after a rest as long as the last update took |
 | that was rewritten in place | once its writer has paused, since it may write in two steps |
 | while settings or template are edited | with that edit, or after it: a map may name a backend that the edit adds |
+| that names a missing backend while an edit is rejected | once that edit is corrected or undone |
 | that HAProxy rejects, or that the runtime API cannot change | not from here. `file_reloads.py` has it, as any file |
 """
 
@@ -12,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import os
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -21,7 +23,9 @@ import structlog
 
 from rosterd.config.editing.edits import Edits
 from rosterd.errors import ConfigRefused, ProxyError
-from rosterd.proxy.lists.entries import MAX_ENTRIES, Unfit
+from rosterd.proxy.config_text.mapped_backends import dead_ends, map_rules
+from rosterd.proxy.config_text.proxies import proxies_in
+from rosterd.proxy.lists.entries import MAX_ENTRIES, Changes, Unfit
 from rosterd.proxy.lists.list_edit import ListEdit
 from rosterd.proxy.lists.live_list import LiveList
 from rosterd.proxy.lists.session import Session, session_with
@@ -43,6 +47,8 @@ class _List:
     writer: Debounce = field(default_factory=lambda: Debounce(WRITER_PAUSE))
     declined: tuple[int, str] | None = None
     """The worker, and the digest of a content that it cannot get from here."""
+    held: str = ""
+    """The digest of a content that has named a missing backend while an edit was rejected."""
     current_at: float = -math.inf
     """When the content that last went in was the newest one."""
 
@@ -107,6 +113,13 @@ class ListUpdates:
         return [name for name in self._tracker.loadable if self._step(name)]
 
     @property
+    def held(self) -> list[str]:
+        """The pending maps that wait for a rejected edit, which may have the backend that they name."""
+        if not self._edits.rollout.error:
+            return []
+        return [name for name in self.pending if self._lists[name].held == self._tracker.versions[name].digest]
+
+    @property
     def waits_for_edit(self) -> bool:
         rollout = self._edits.rollout
         return self._edits.are_under_way or rollout.goes_back or rollout.is_on_trial(rollout.in_force(self._clock()))
@@ -150,7 +163,8 @@ class ListUpdates:
                     await self._noted.wait()
 
     def _due_times(self) -> dict[str, float]:
-        lists = {name: self._seen(name, self._tracker.versions[name]) for name in self.pending}
+        held = self.held
+        lists = {name: self._seen(name, self._tracker.versions[name]) for name in self.pending if name not in held}
         return {name: max(each.writer.due_at or -math.inf, self._rests_until) for name, each in lists.items()}
 
     async def _update(self, steps: Mapping[str, _Step], began_at: float) -> None:
@@ -192,7 +206,7 @@ class ListUpdates:
     async def _edit_for(self, session: Session, name: str, step: _Step) -> ListEdit:
         tracker = self._tracker
         reference = tracker.references.get(name)
-        live = reference and await LiveList.find(session, reference, written_lists(tracker.text))
+        live = await LiveList.find(session, reference, written_lists(tracker.text)) if reference else None
         if reference is None or live is None:
             raise Unfit("HAProxy has no list of this name, as after a start from a last good copy")
         try:
@@ -205,6 +219,9 @@ class ListUpdates:
         """Return False if a reload has come first, or an edit of settings or template."""
         async with self._tracker.changing_worker:
             if not self._is_open(name, step) or self.waits_for_edit:
+                return False
+            if self._edits.rollout.error and _names_missing_backend(self._tracker.text, name, edit.changes):
+                self._hold(name, step)
                 return False
             async with self._tracker.sending(step.pid, name, step.new):
                 await edit.make()
@@ -219,6 +236,16 @@ class ListUpdates:
     def _is_open(self, name: str, step: _Step) -> bool:
         return self._tracker.contents_in(step.pid, name) == step.old
 
+    def _hold(self, name: str, step: _Step) -> None:
+        if name in self._lists:
+            self._lists[name].held = step.new
+
     def _decline(self, name: str, step: _Step) -> None:
         if name in self._lists:
             self._lists[name].declined = step.pid, step.new
+
+
+def _names_missing_backend(text: str, name: str, changes: Changes) -> bool:
+    proxies = proxies_in(text)
+    values = {os.fsdecode(value) for value in changes.values() if value}
+    return any(dead_ends(rule, values, proxies) for rule in map_rules(proxies) if rule.file == name)

@@ -1,0 +1,37 @@
+"""The rules by which a map chooses a backend. Pure.
+
+HAProxy takes a name that no backend has for no match, so the request goes to `default_backend`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+from rosterd.proxy.config_text.proxies import Proxy
+
+_BY_MAP: Final = re.compile(
+    r"(?P<prefix>[\w.:-]*)%\[.*,map(?:_(?:str|beg|sub|dir|dom|end|reg|ip|int))?"
+    r"""\(["']?(?P<file>[^,)"']+)["']?(?:,["']?(?P<default>[^)"']*)["']?)?\)\](?P<suffix>[\w.:-]*)"""
+)
+
+
+class MapRule(NamedTuple):
+    """A name for `use_backend` whose last converter is a map."""
+
+    prefix: str
+    file: str
+    default: str
+    suffix: str
+
+
+def map_rules(proxies: Iterable[Proxy]) -> list[MapRule]:
+    targets = {name for each in proxies for line in each.all("use_backend") for name in line.words[1:2]}
+    return [MapRule(*found.groups("")) for found in map(_BY_MAP.fullmatch, sorted(targets)) if found]
+
+
+def dead_ends(rule: MapRule, values: Iterable[str], proxies: Sequence[Proxy]) -> list[str]:
+    """Return the names that these values of the map give, and that no backend has."""
+    backends = {each.name for each in proxies if each.head.has_servers}
+    return sorted({f"{rule.prefix}{value}{rule.suffix}" for value in values if value} - backends)
