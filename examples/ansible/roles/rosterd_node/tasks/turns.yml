@@ -35,7 +35,7 @@
           {{ rosterd_node_words.splitlines()
           + (['With Ansible, name the services in rosterd_balancer_allow_down.'] if '--allow-down' in rosterd_node_words else [])
           + (['With Ansible, name it in rosterd_skip_balancers.'] if 'add --skip-balancer' in rosterd_node_words else []) }}
-      when: rosterd_node_result and rosterd_node_result is not skipped
+      when: rosterd_node_result != {} and rosterd_node_result is not skipped
       changed_when: rosterd_node_result.rc | default(1) == 0
 
     - name: Stop after a member that has failed

@@ -38,7 +38,7 @@ rosterd_node_verify: >-
   {{ ['--verify'] + ([rosterd_balancer_allow_down | default([])] | flatten | join(',')).split(',') | map('trim') | select
   | map('regex_replace', '^', '--allow-down=') | list }}
 rosterd_node_in_turn: >-
-  {{ ansible_play_batch | zip(ansible_play_batch | map('extract', hostvars, 'rosterd_node_turn'))
+  {{ ansible_play_batch | zip(ansible_play_batch | map('extract', hostvars) | map(attribute='rosterd_node_turn', default=[]))
   | selectattr(1) | map('first') | list }}
 rosterd_node_failed_turn: >-
   {{ rosterd_node_turns.results | reject('skipped') | map(attribute='item')
