@@ -33,6 +33,7 @@ from rosterd.proxy.config_text.notice import is_intact, with_notice, without_not
 from rosterd.proxy.config_text.state_file import NO_HEALTH
 from rosterd.proxy.inherited_file import is_own_work
 from rosterd.system.files import (
+    MIB,
     Rights,
     Stamp,
     flush,
@@ -320,11 +321,15 @@ class ConfigFile:
         source.unlink()
 
 
+_MAX_BYTES = 256 * MIB
+"""Above any text that rendering allows."""
+
+
 def _read(path: Path) -> str | None:
     with _file_errors(path):
         try:
             # Bytes that are not UTF-8 come from another program, and are written back unchanged.
-            return read_regular(path).decode("utf-8", "surrogateescape")
+            return read_regular(path, _MAX_BYTES).decode("utf-8", "surrogateescape")
         except FileNotFoundError:
             return None
 
