@@ -38,7 +38,8 @@ def test_wrong_port_goes_back_each_time_and_a_repair_passes(balancer, machine):
     machine.join(balancer, "--tag=zone=eu")
     before = machine.run("tag")
     refusal = machine.run("tag", "--verify", "port.nodes=1", "--delete=zone", code=1)
-    assert "nodes no longer passes its health check on this machine (port 1" in refusal
+    assert "nodes no longer passes its health check on this machine" in refusal
+    assert "on port 1: connection refused" in refusal
     assert "--allow-down nodes" in machine.join(balancer, "--verify", "--tag=port.nodes=1", code=1)
     assert machine.run("tag") == before
     assert machine.web.address in balancer.answering()

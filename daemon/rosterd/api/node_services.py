@@ -65,7 +65,7 @@ def _check(
         return Check.NONE, ""
     why = why_unhealthy(report, service, name, stat)
     if stat.check_status.removeprefix("* ") in FAILURES_BY_NAME:
-        return Check.FAILS, f"port {port}: {why}"
+        return Check.FAILS, why
     return Check.WAITS if why else Check.PASSES, why
 
 
