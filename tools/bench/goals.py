@@ -58,6 +58,11 @@ def _beside_small_plan(work: str, plan: str) -> Goal:
     return Goal(work, Cell("plan", f"{plan}_200_cpu_s"), 30, "20 services", (Cell("plan", f"{plan}_20_cpu_s"),))
 
 
+def _beside_floor(work: str, case: str, limit: float) -> Goal:
+    floor = Cell("lists", f"floor_{case}_p50_s")
+    return Goal(work, Cell("lists", f"{case}_p50_s"), limit, "`haproxy -c` and a reload", (floor,))
+
+
 GOALS: Final = (
     _beside_peers("50 servers return, with requests waiting", Cell("burst", "p50_s"), 1.5, "nginx"),
     _beside_peers("`rosterctl exec`", Cell("deploy", "exec_p50_s"), 1.5, "compose"),
@@ -87,6 +92,9 @@ GOALS: Final = (
         "100 backends",
         (Cell("services_own_file", "join_100_p50_s"),),
     ),
+    _beside_floor("one line in a list of 100", "line_100", 6),
+    _beside_floor("one line in a list of 100,000", "line_100000", 6),
+    _beside_floor("a whole list of 100,000", "whole_100000", 12),
     Goal("servers that are added twice in these joins", Cell("scale_10000", "join_added_twice"), 0),
     Goal("failed requests in an upgrade, with slow responses and WebSockets", Cell("containers", "upgrade_failed"), 0),
 )
@@ -95,6 +103,10 @@ _BESIDE_RELEASES: Final = (
     ("a deploy of a tiny change", Cell("deploy", "p50_s"), 1.0),
     ("idle CPU use with 10,000 members", Cell("idle", "cpu_percent"), 1.1),
     ("an edit of an own file with 1,000 backends", Cell("services_own_file", "edit_1000_p50_s"), 0.6),
+    ("one line in a list of 100", Cell("lists", "line_100_p50_s"), 0.25),
+    ("one line in a list of 100,000", Cell("lists", "line_100000_p50_s"), 0.25),
+    ("one line in a list of a million", Cell("lists", "line_1000000_p50_s"), 1.0),
+    ("the daemon's memory with that list", Cell("lists", "line_1000000_peak_mb"), 1.0),
 )
 
 
