@@ -227,6 +227,14 @@ def test_rejected_edit_holds_up_only_the_map_that_names_its_backend(site):
     site.until(lambda: site.blocks(THIRD, "/added"), "the route to the new backend")
 
 
+def test_request_waits_for_a_list_that_is_often_rewritten_in_place(site):
+    site.serve()
+    for source in (NEW, THIRD, OLD) * 2:
+        site.list.write_text(f"{source}\n")
+        assert site.daemon.command("reload", "--if-changed").returncode == 0
+        assert site.blocks(source)
+
+
 def test_request_ends_although_the_list_keeps_growing(site):
     def grow():
         for number in range(400):

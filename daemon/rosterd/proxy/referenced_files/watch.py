@@ -76,6 +76,13 @@ class FileWatch:
         now = self._clock()
         return [name for name, file in self._files.items() if file.settling.has_writer and not file.is_restless(now)]
 
+    @property
+    def just_rewritten(self) -> list[str]:
+        """The restless files that their writer has closed, and that only this watch will read, in a moment."""
+        now = self._clock()
+        restless = {name: file.settling for name, file in self._files.items() if file.is_restless(now)}
+        return [name for name, settling in restless.items() if settling.is_under_way and not settling.has_writer]
+
     def update(self) -> None:
         """Follow a change of the tracker's files, or of whether they are to be watched."""
         if self._wanted() != {name: file.reference for name, file in self._files.items()}:

@@ -270,11 +270,12 @@ class FileReloads:
         tracker = self._tracker
         number = self._requests.received
         self._retry_at = self._clock() + RETRY_S
-        if unfinished := self._watch.unfinished:
-            self._obstacle = f"{unfinished[0]} is still being written"
-            return None
         if request.read_at is None or not self._lists.pending:
             await tracker.read_all()
+        # After the read, which leaves out a file whose writer has shown meanwhile.
+        if unread := self._watch.unfinished or (self._watch.just_rewritten if request.read_at is None else []):
+            self._obstacle = f"{unread[0]} is still being written"
+            return None
         if not await self._learn_worker(running):
             return None
         lacking = self._lacking_for(request, running)
