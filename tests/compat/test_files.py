@@ -1,6 +1,5 @@
 """Files that the releases shipped or wrote, and files of versions to come."""
 
-import asyncio
 import json
 import os
 import re
@@ -10,9 +9,8 @@ import sys
 
 import pytest
 
-from rosterd.config.editing.last_good import FORMAT_FILE, GoodTemplate, read_good_template
+from rosterd.config.editing.last_good import FORMAT_FILE, read_good_template
 from rosterd.config.templates.template import Part, Template
-from rosterd.system.state_writer import StateWriters
 from rosterd_node.member import join_token
 from testbed import forked_rosterd
 from tests.compat import interface

@@ -2,8 +2,6 @@
 
 import json
 
-import pytest
-
 from tests.compat.releases import PRESENT, ShippedBalancer
 
 

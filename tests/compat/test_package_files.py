@@ -9,7 +9,7 @@ import shutil
 
 import pytest
 
-from tests.compat.releases import IN_ORDER, LAST, PRESENT, V0_1, V0_1B, V0_2, output_of
+from tests.compat.releases import IN_ORDER, LAST, PRESENT, V0_1, V0_2, output_of
 
 NAMES = SETTINGS, TEMPLATE, PAGE = "rosterd.toml", "haproxy.cfg.j2", "errors/503.http"
 NEW = "# new\n"

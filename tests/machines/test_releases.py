@@ -11,11 +11,9 @@ import pytest
 
 from rosterd import __version__
 from tests.compat.releases import IN_ORDER, LAST, TREE, V0_1, output_of
-from tests.machines.cluster import Cluster, answers, servers_at, traffic, until
-from tests.machines.conftest import serve
+from tests.machines.cluster import Cluster, answers, traffic, until
 from tests.machines.host import FOLDER
 from tests.machines.prepared import build
-from tools.fresh.options import Distro
 
 FILES = "cd /etc/rosterd && find . -type f | sort | xargs sha256sum"
 
