@@ -263,7 +263,8 @@ class FileReloads:
             self._retry_at = self._clock() + RETRY_S
             return None
         self._answering = 0
-        return Reload(self._reasons())
+        reasons = self._reasons()  # a validation in the background may just have rejected the files
+        return Reload(reasons) if reasons else None
 
     async def _requested_reload(self, request: _Request, running: Running) -> Reload | None:
         """Return the reload for a request; None if it has to wait, or was answered without one."""
