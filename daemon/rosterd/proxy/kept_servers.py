@@ -62,6 +62,7 @@ class ReloadContext:
     lookups: NameLookups
     warm: Container[ServerKey] | None
     from_files: bool
+    is_edit: bool
     ended: EndedByEdits
     now: float
 
@@ -119,8 +120,8 @@ async def _read_carried(ask: Ask, file: ConfigFile, text: str, context: ReloadCo
 
     static = frozenset() if context.from_files else await in_thread(work, partial(_static, new, context.members))
     moves = await in_thread(work, partial(moved_servers, process.servers_state, old, new, static)) if static else {}
-    undone = Undone({}, (), {})
-    if not context.from_files:
+    undone = Undone({}, (), {} if context.from_files else context.ended)
+    if context.is_edit and not context.from_files:
         judge = partial(undone_edits, context.ended, process.servers_state, old, new, members=context.members)
         undone = await in_thread(work, partial(judge, kept=moves, now=context.now))
     if (moves or undone.ended or undone.moves) and not await _has_loaded(ask, file, running_text):

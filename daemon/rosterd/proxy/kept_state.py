@@ -52,6 +52,8 @@ class KeptState:
         """HAProxy's servers at the last poll. A member's maintenance that is newer is kept."""
         self.from_files = False
         """Drop what was set on the socket, as the table says."""
+        self.is_edit = False
+        """The settings or the template differ. Otherwise a line comes or goes with the members, and we drain it."""
         self.warm: Container[ServerKey] | None = None
         """Only in a follow-up reload: the servers whose `slowstart` it ends."""
         self.entries: RunTimeEntries | None = None
@@ -75,6 +77,7 @@ class KeptState:
             lookups=self.lookups,
             warm=self.warm,
             from_files=self.from_files,
+            is_edit=self.is_edit,
             ended=self._ended,
             now=self._clock(),
         )

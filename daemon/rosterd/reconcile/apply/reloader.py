@@ -16,6 +16,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from rosterd.config.rendering.incremental_renderer import IncrementalRenderer
+from rosterd.config.revision import is_of_revision
 from rosterd.errors import ReloadPostponed
 from rosterd.model import Reload
 from rosterd.proxy.config_text.diagnostics import KnownWarnings
@@ -125,7 +126,9 @@ class Reloader:
         contents = outcome.desired.contents
         kept = self.installer.kept
         kept.members = contents.options if contents else ()
-        kept.polled = self.haproxy.running.backends if self.haproxy.running else {}
+        running = self.haproxy.running
+        kept.polled = running.backends if running else {}
+        kept.is_edit = running is not None and not is_of_revision(outcome.desired.structure, running.structure)
         kept.from_files = plan.from_files
         temporary = None
         if self.observer.silence.has_lost_socket:
