@@ -308,7 +308,8 @@ def test_further_line_of_a_loop_is_no_old_line(warnings):
 
 def test_unknown_algorithm_gets_only_haproxys_own_error(check):
     result = check(BACKEND="balance sideways", keys='balance = "leastconn"\nerror_limit = 0.2')
-    assert (result.exit_code, "balance only supports" in result.output.partition("\n")[0]) == (6, True), result.output
+    place, error, _ = result.output.splitlines()
+    assert (result.exit_code, "t.j2:" in place, "balance only supports" in error) == (6, True, True), result.output
 
 
 @pytest.mark.parametrize(
