@@ -149,6 +149,13 @@ async def test_run_time_entries_outlast_an_edit_of_other_keys(tmp_path, size):
         assert (edit.prepared is not None, await proxy.entries("m")) == (size > 3, expected)
 
 
+@pytest.mark.parametrize(("name", "line"), [("ip.lst", b"10.0.0.1\n"), ("str.map", b"key value\n")])
+async def test_key_that_is_there_several_times_is_deleted_whole(tmp_path, name, line):
+    async with Proxy(tmp_path / "a", {name: RULES[name]}).started_from({name: 3 * line}) as proxy:
+        await proxy.edit(name, 3 * line, b"")
+        assert await proxy.entries(name) == {}
+
+
 async def test_text_of_a_client_becomes_no_other_entry(tmp_path):
     posing = '\n0x1 admin yes\n\n> type=str, case=sensitive, found=yes, idx=tree, key="admin", value="yes", type="'
     sent = {"root yes": "no", "guest": f"no{posing}", "eve\n0x2 ada": "yes", "plain": "two words"}

@@ -26,6 +26,7 @@ MAX_SEARCHED: Final = 20_000_000
 """Changes times entries. On HAProxy 2.6, each `set` and `del` walks the whole list, and this many take 0.1 s."""
 
 _GETS_AT_ONCE: Final = 1000
+_MAX_EQUAL_KEYS: Final = 1000
 _NO_KEY: Final = frozenset({b"Key not found.", b"entry not found."})
 
 
@@ -132,7 +133,16 @@ class LiveList:
     async def send(self, changes: Changes) -> None:
         """Make changes that `takes_singly`. Deletions come last, so that no request finds neither old nor new entry."""
         await self.add(await self._set_known(without_deletions(changes)))
-        await self._run(self.commands.deletions(changes))
+        await self._delete(self.commands.deletions(changes))
+
+    async def _delete(self, lines: Sequence[bytes]) -> None:
+        """On HAProxy 3.4, `del` removes only one of several equal keys. So each is repeated until it finds none."""
+        for _ in range(_MAX_EQUAL_KEYS):
+            replies = await self._run(lines)
+            lines = [line for line, reply in zip(lines, replies.split(PROMPT), strict=False) if not reply]
+            if not lines:
+                return
+        raise Unfit(f"it has a key more than {_MAX_EQUAL_KEYS:,} times")
 
     async def add(self, new: Entries, version: bytes = b"") -> None:
         """Append entries. One whose key is there already has no effect."""
