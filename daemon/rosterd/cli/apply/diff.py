@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+import tempfile
 from pathlib import Path
 from typing import Final
 
@@ -32,7 +33,7 @@ def diff_of(change: Change, folder: Path) -> list[str]:
 
 
 def _unified(old: bytes, new: bytes, label: str) -> list[str]:
-    with os.fdopen(os.memfd_create("old"), "wb") as file:
+    with tempfile.TemporaryFile() as file:
         file.write(old)
         file.flush()
         command = ["diff", "-u", "-L", label, "-L", label, f"/dev/fd/{file.fileno()}", "-"]
