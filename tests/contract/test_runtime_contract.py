@@ -41,6 +41,7 @@ from rosterd.model import (
 )
 from rosterd.proxy.runtime_api.actions import MAX_OPTIONS, Busy, Done, Rejected, Result, is_word, lines_of
 from rosterd.proxy.runtime_api.master import version_of
+from rosterd.proxy.runtime_api.servers_state import parse_servers_state
 from rosterd.proxy.runtime_api.worker import PartialQuery, observation_of
 from rosterd.proxy.socket import HAProxySocket, carry_out, observe
 from rosterd.reconcile.plan import probes
@@ -214,6 +215,21 @@ async def test_traffic_of_selected_servers_agrees_with_that_of_all(real: HAProxy
     assert some.services.keys() == everything.services.keys()
     names = {name for service, name in some.servers if service == "nodes"}
     assert names == {name for service, name in everything.servers if service == "nodes"} - {"b"}
+
+
+async def test_servers_are_added_and_changed_while_a_long_list_is_written(tmp_path: Path, web: WebServer) -> None:
+    """A routine poll that gives way to a change leaves such a list behind."""
+    lines = [f"server s{number} 127.0.0.1:1" for number in range(8_000)]
+    added = AddServer("nodes", replace(server_at(web.address, web.port), id=10_000), CHECK)
+    with running_haproxy(tmp_path, *CHECKED, *lines) as real, socket.socket(socket.AF_UNIX) as lister:
+        lister.settimeout(WITHIN_S)
+        lister.connect(str(real.runtime_socket))
+        lister.sendall(b"show servers state\n")
+        first = lister.recv(1)  # the rest does not fit into the socket, so HAProxy waits in the middle
+        assert await results_of(real, added, SetWeight("nodes", "s7999", 7)) == [Done(), Done()]
+        servers = parse_servers_state((first + lister.makefile("rb").read()).decode())["nodes"]
+        assert (len(servers), servers["s7999"].weight) == (len(lines) + 1, 7)
+        assert await server_of(real) is not None
 
 
 async def test_each_action_has_its_own_result(haproxy: Subject, web: WebServer) -> None:

@@ -60,6 +60,7 @@ from rosterd.reconcile.observe.poll_schedule import MANY_SERVERS, PollSchedule
 from rosterd.reconcile.observe.stage import ObserveStage
 from rosterd.reconcile.observe.watches.counter_feed import CounterFeed
 from rosterd.reconcile.observe.watches.zone_watch import RoundTrips
+from rosterd.reconcile.observe.yielding_read import YieldingRead
 from rosterd.reconcile.plan.planner import Planner
 from rosterd.reconcile.plan.stage import PlanStage
 from rosterd.reconcile.reconciler import Reconciler
@@ -162,6 +163,7 @@ class ControlLoop:
         self.wakeup = Wakeup(deps.journal)
         self._wake_for_poll = partial(self.wakeup.wake, "poll")
         self.polls = PollSchedule(clock(), deps.min_servers)
+        self._yielding_read = YieldingRead(deps.runtime, self.wakeup)
         self.planner = Planner(self.rollout, self.membership)
         self.runtime_updater = RuntimeUpdater(deps.runtime, self._metrics)
         self.reloads = ReloadHistory(self._metrics, clock)
@@ -260,6 +262,7 @@ class ControlLoop:
             schedule=self.polls,
             overload=self.overload,
             runtime=deps.runtime,
+            yielding=self._yielding_read,
             master=deps.installer.master,
             journal=deps.journal,
             steps=deps.steps,
@@ -437,6 +440,7 @@ class ControlLoop:
             haproxy=self.haproxy,
             runtime_updater=self.runtime_updater,
             observer=self.observer,
+            yielding_read=self._yielding_read,
             polls=self.polls,
             planner=self.planner,
             weighting=self.weighting,

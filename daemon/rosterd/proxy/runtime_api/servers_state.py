@@ -13,6 +13,7 @@ from typing import Any, TypeAlias
 from rosterd.model import Address, AdminState, AgentCheck, RunningServer, ServerKey
 from rosterd.model.layered import changed_keys, with_changes
 from rosterd.model.running import PROBE_PREFIX, Probe
+from rosterd.model.steps import Steps, at_once
 from rosterd.proxy.runtime_api.responses import check_ending, garbled, number, read_address
 from rosterd.proxy.runtime_api.stats import check_failure, probe_result
 
@@ -30,6 +31,10 @@ _RUNS = "7"
 
 _VOLATILE = (BACKEND_ID, AGE)
 """Columns that change although their server does not: a new service shifts the ids."""
+
+_STEP_CHARS = 64 * 1024
+_STEP_ROWS = 500
+"""How much of a response one step reads: less than a millisecond of work, if its rows are known."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,27 +66,34 @@ class _StateRows:
         self._lasting_parts = re.compile(f"\n({words}.*)").findall
         self._previous = dict[str, _Row](), ServersState()
 
-    def state(self, body: str) -> ServersState:
+    def state(self, body: str) -> Steps[ServersState]:
         """Parse rows that each follow a newline."""
         known, last = self._previous
-        texts = list(map("".join, self._lasting_parts(body)))
+        texts: list[str] = []
+        for start, end in _pieces(body):
+            texts += map("".join, self._lasting_parts(body, start, end))
+            yield
         if len(texts) != body.count("\n"):
             for line in filter(None, body.split("\n")):
                 _state_row(self._header, line)  # raises for a short one
         if texts == list(known):
             return last
-        rows = [known.get(text) or self._row(text, last) for text in texts]
+        rows = dict[str, _Row]()
         found = defaultdict[str, dict[str, RunningServer]](dict)
         checking = dict[str, list[str]]()
-        for service, server, is_checking in rows:
-            found[service][server.name] = server
-            if is_checking:
-                checking.setdefault(service, []).append(server.name)
+        for start in range(0, len(texts), _STEP_ROWS):
+            for text in texts[start : start + _STEP_ROWS]:
+                rows[text] = known.get(text) or self._row(text, last)
+                service, server, is_checking = rows[text]
+                found[service][server.name] = server
+                if is_checking:
+                    checking.setdefault(service, []).append(server.name)
+            yield
         backends = {name: _sharing(last.backends.get(name, {}), servers) for name, servers in found.items()}
         order = {name: tuple(servers) for name, servers in found.items()}  # a shared mapping keeps an earlier order
         shared = backends if changed_keys(last.backends, backends) else last.backends
         state = ServersState(shared, checking, order=order)
-        self._previous = dict(zip(texts, rows, strict=True)), state
+        self._previous = rows, state
         return state
 
     def _row(self, text: str, last: ServersState) -> _Row:
@@ -91,6 +103,15 @@ class _StateRows:
         before = last.backends.get(service, {}).get(server.name)
         is_checking = bool(_number(row[CHECK]) & _CHECK_UNDER_WAY)
         return service, before if before and before == server else server, is_checking
+
+
+def _pieces(body: str) -> Iterator[tuple[int, int]]:
+    """Yield the start and the end of each piece of whole rows."""
+    start = 0
+    while (end := body.find("\n", start + _STEP_CHARS)) != -1:
+        yield start, end
+        start = end
+    yield start, len(body)
 
 
 def _sharing(last: Mapping[str, RunningServer], servers: Mapping[str, RunningServer]) -> Mapping[str, RunningServer]:
@@ -201,11 +222,16 @@ class HealthRow:
 
 
 def parse_state(text: str) -> ServersState:
+    return at_once(state_in_steps(text))
+
+
+def state_in_steps(text: str) -> Steps[ServersState]:
     header, body = _state_table(text, _STATE_COLUMNS)
     if PROBE_PREFIX not in body:
-        return _known_rows(header).state(body)
+        return (yield from _known_rows(header).state(body))
     probes = dict(_probe(_state_row(header, line)) for line in _PROBE_ROW.findall(body))
-    return replace(_known_rows(header).state(_PROBE_ROW.sub("", body)), probes=probes)
+    state = yield from _known_rows(header).state(_PROBE_ROW.sub("", body))
+    return replace(state, probes=probes)
 
 
 def parse_servers_state(text: str) -> Mapping[str, Mapping[str, RunningServer]]:

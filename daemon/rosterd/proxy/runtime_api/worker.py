@@ -26,8 +26,9 @@ from rosterd.model import (
 )
 from rosterd.model.layered import with_changes
 from rosterd.model.running import PROBE_PREFIX, CheckFailure, Probe, probe_id
+from rosterd.model.steps import Steps, at_once
 from rosterd.proxy.runtime_api.responses import check_ending, garbled, last_line, number, read_address
-from rosterd.proxy.runtime_api.servers_state import SHOW_SERVERS, parse_state
+from rosterd.proxy.runtime_api.servers_state import SHOW_SERVERS, state_in_steps
 from rosterd.proxy.runtime_api.stats import (
     FAILURES_BY_NAME,
     PASSED_NAMES,
@@ -77,13 +78,17 @@ class Info:
 
 def parse_observation(text: str) -> Running:
     """Parse the responses to the commands of `observation_of`, each of which ends with a blank line."""
+    return at_once(observation_in_steps(text))
+
+
+def observation_in_steps(text: str) -> Steps[Running]:
     info_text, blank, rest = text.lstrip("\n").partition("\n\n")
     if not blank:
         raise garbled(OBSERVE, last_line(text))
     servers_text, blank, stat_text = rest.lstrip("\n").partition("\n\n")
     servers_text += blank
     info = parse_info(info_text)
-    state = parse_state(servers_text)
+    state = yield from state_in_steps(servers_text)
     return Running(
         version=info.version,
         pid=info.pid,

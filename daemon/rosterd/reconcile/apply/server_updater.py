@@ -16,6 +16,7 @@ from rosterd.reconcile.decide.weighting import Weighting
 from rosterd.reconcile.journal.journal import Journal
 from rosterd.reconcile.observe.observer import Observer
 from rosterd.reconcile.observe.poll_schedule import PollSchedule
+from rosterd.reconcile.observe.yielding_read import YieldingRead
 from rosterd.reconcile.plan.planner import Planner
 from rosterd.reconcile.state.haproxy import HAProxyState
 from rosterd.reconcile.wakeup import Wakeup
@@ -31,6 +32,7 @@ class ServerUpdater:
     haproxy: HAProxyState
     runtime_updater: RuntimeUpdater
     observer: Observer
+    yielding_read: YieldingRead
     polls: PollSchedule
     planner: Planner
     weighting: Weighting
@@ -46,6 +48,7 @@ class ServerUpdater:
             if not _only_awaits_own_checks(step):  # these wake the loop, and a poll would delay their servers
                 self.polls.request(self.clock())
             return
+        await self.yielding_read.wait_until_safe(step.actions)
         sent_at = self.clock()
         try:
             done, after = await self.runtime_updater.apply(step.actions, running, self.observer.query, some)

@@ -38,6 +38,7 @@ from rosterd.reconcile.manual.states import ManualStates
 from rosterd.reconcile.observe.overload import Overload
 from rosterd.reconcile.observe.poll_schedule import PollSchedule
 from rosterd.reconcile.observe.silence import Silence
+from rosterd.reconcile.observe.yielding_read import YieldingRead
 from rosterd.reconcile.state.haproxy import HAProxyState
 from rosterd.reconcile.state.membership import Membership
 from rosterd.system.event_loop import LongSteps
@@ -53,7 +54,7 @@ STOPPING = "; HAProxy is being stopped, and ends with the last request that runs
 
 @dataclass(frozen=True, slots=True)
 class Poll:
-    """What a poll has found. `running` is None if the worker does not respond."""
+    """What a poll has found. `running` is None if the worker does not respond, or the poll was put off."""
 
     running: Running | None = None
     relayed: Running | None = None
@@ -81,6 +82,7 @@ class Observer:
         schedule: PollSchedule,
         overload: Overload,
         runtime: HAProxySocket,
+        yielding: YieldingRead,
         master: Master,
         journal: Journal,
         steps: LongSteps,
@@ -106,6 +108,7 @@ class Observer:
         self._schedule = schedule
         self._overload = overload
         self._runtime = runtime
+        self._yielding = yielding
         self._master = master
         self._journal = journal
         self._steps = steps
@@ -125,18 +128,25 @@ class Observer:
         interval_s = self._rollout.newest.settings.proxy.observe_interval_s
         if self._rollout.probation is not None:  # the last edit may yet crash HAProxy
             interval_s = min(interval_s, LOOK_EVERY_S)
+        gives_way = self._schedule.may_give_way(self._haproxy.running, self._clock())
         with self._manual.logging_changes():
-            return await self.poll(interval_s)
+            return await self.poll(interval_s, gives_way=gives_way)
 
-    async def poll(self, interval_s: float) -> Poll:
+    async def poll(self, interval_s: float, *, gives_way: bool = False) -> Poll:
         """Poll, and schedule the next poll after this interval."""
         began_at = self._clock()
         some = self._schedule.servers(self._haproxy.running, began_at)
         try:
-            running = await observe(self._runtime, self.query, some)
+            if gives_way:
+                running = await self._yielding.observe(self.query)
+            else:
+                running = await observe(self._runtime, self.query, some)
         except ProxyError as error:
             poll = await self._ask_master(error)
         else:
+            if running is None:
+                self._schedule.put_off(self._clock())
+                return Poll()
             poll = await self.record(running, began_at)
         now = self._clock()
         self._schedule.record_poll(self._haproxy.running, some, took_s=now - began_at, interval_s=interval_s, now=now)
@@ -191,6 +201,9 @@ class Observer:
     def forget(self) -> None:
         """Make what HAProxy runs unknown until the next poll."""
         self._haproxy.forget()
+
+    def close(self) -> None:
+        self._yielding.close()
 
     def set_parked(self, parked: Mapping[str, Mapping[str, None]]) -> None:
         """Name the servers of each service whose weight 0 means standby, not a drain."""

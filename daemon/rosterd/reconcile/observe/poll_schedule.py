@@ -32,6 +32,10 @@ MAX_IDLE_SHARE = 0.01
 MAX_FULL_POLL_S = 5.0
 """Routine full polls take at most this share of the time, but come at least this often."""
 
+MAX_PUT_OFFS = 5
+PUT_OFF_S = 0.025
+"""How often in a row a routine poll of many servers gives way to a change, and for how long each time."""
+
 MANY_SERVERS = 200
 """Below this number a full poll takes a millisecond, so partial ones are not worth it."""
 
@@ -40,7 +44,7 @@ class PollSchedule:
     """All servers are polled at the configured interval.
 
     While the effect of an action is awaited, polls come quickly and then back off. In a large cluster these cover only
-    the servers concerned.
+    the servers concerned, and a routine poll gives way to changes.
     """
 
     def __init__(self, now: float, min_servers: int = MANY_SERVERS) -> None:
@@ -51,6 +55,7 @@ class PollSchedule:
         """The delay of the next poll for an awaited effect."""
         self._full_took_s = 0.0
         self._partial_took_s = 0.0
+        self._put_offs_left = 0
         self._is_partial = False
         self._awaited: tuple[ServerKey, ...] = ()
         self.awaits_queue = False
@@ -59,6 +64,16 @@ class PollSchedule:
     def servers(self, running: Running | None, now: float) -> PartialQuery | None:
         """Return the query for the awaited servers; None for a full poll."""
         return None if now >= self._full_due_at else self._partial_query(running)
+
+    def may_give_way(self, running: Running | None, now: float) -> bool:
+        """Return whether the poll that is due may be put off for a change."""
+        is_routine = now >= self._full_due_at and self._put_offs_left > 0
+        return is_routine and running is not None and not self._has_few_servers(running)
+
+    def put_off(self, now: float) -> None:
+        """Record that the poll has given way."""
+        self._put_offs_left -= 1
+        self.due_at = self._full_due_at = now + PUT_OFF_S
 
     def servers_after(
         self, running: Running | None, actions: Sequence[Action], waits: Sequence[Wait]
@@ -76,6 +91,7 @@ class PollSchedule:
         """Record a poll of all or `some` servers, and schedule the next routine one."""
         if some is None:
             self._full_took_s = took_s
+            self._put_offs_left = MAX_PUT_OFFS
         else:
             self._partial_took_s = took_s
         if running is None:
@@ -103,10 +119,12 @@ class PollSchedule:
 
     def request_now(self, now: float) -> None:
         """Poll all servers at once."""
+        self._put_offs_left = 0
         self.due_at = self._full_due_at = now
 
     def request_within(self, seconds: float, now: float) -> None:
         """Poll all servers within this time, or later if a poll takes long."""
+        self._put_offs_left = 0
         min_pause_s = _pause_s(self._full_took_s, MIN_PAUSE_FACTOR)
         self._request_full(now + max(seconds, min_pause_s))
 

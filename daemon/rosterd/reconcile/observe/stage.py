@@ -51,6 +51,7 @@ class ObserveStage:
         self.observer.forget()
 
     def close(self) -> None:
+        self.observer.close()
         self.health.close()
 
     async def _poll(self) -> None:

@@ -1,0 +1,19 @@
+"""A long computation as a generator that yields between its steps, so that its caller may pause it or drop it."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from typing import TypeAlias, TypeVar, cast
+
+T = TypeVar("T")
+
+Steps: TypeAlias = Generator[None, None, T]
+
+
+def at_once(steps: Steps[T]) -> T:
+    """Take all steps, and return the result."""
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        return cast("T", end.value)
