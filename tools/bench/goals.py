@@ -85,6 +85,7 @@ GOALS: Final = (
         is_minimum=True,
     ),
     _beside_peers("a join among 10,000 simulated members", Cell("scale_10000", "join_p50_s"), 0.21, "nginx", "envoy"),
+    _beside_peers("the same join, p99", Cell("scale_10000", "join_p99_s"), 0.5, "nginx"),
     Goal(
         "a join with an own file of 1,000 backends",
         Cell("services_own_file", "join_1000_p50_s"),

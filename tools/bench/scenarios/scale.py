@@ -4,6 +4,7 @@ The agent is the fake one of the tests, since so many real ones do not fit on on
 are real. The time of a change starts when the agent shows it, and ends when HAProxy's runtime API does: the server gets
 requests with its weight, or is removed. nginx and Envoy get single servers beside the same number of others
 (`joins_of_others`). `scale_slowed` repeats the joins among 10,000 while each proxy may run for a fifth of the time.
+A release gets the single changes among 10,000 after this tree has ended, since each would delay the other.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ from tools.bench.loop_lag import Delays, longest_s, read_delays
 from tools.bench.place import Place, timed
 from tools.bench.played_cluster import played_cluster
 from tools.bench.scenarios.scenario import Bench, Results, Scenario, for_each
+from tools.bench.versions import versions_for
 from tools.bench.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -106,6 +108,7 @@ def started(
 ) -> Iterator[tuple[Place, float]]:
     """Yield a balancer with this number of members, and the duration of its start."""
     with played_cluster(bench.folder(), members, environ, release=release) as cluster:
+        cluster.daemon.add_settings("max_servers = 20_000\n")  # a release may have a lower default
         begin = time.monotonic()
         cluster.daemon.start_both()
         yield Place(bench, cluster), time.monotonic() - begin
@@ -145,6 +148,16 @@ def _of_rosterd(size: int, bench: Bench) -> Results:
         return {f"scale_{size}": figures}
 
 
+def _of_versions(size: int, bench: Bench) -> Results:
+    results = dict(_of_rosterd(size, bench))
+    for name, release in versions_for(bench, "scale").items():
+        if release is not PRESENT:
+            with started(bench, bench.of(size, _QUICK_SIZE), release=release) as (place, _):
+                idle_share, figures = idle(place)
+                results[f"scale_{size}/{name}"] = figures | _single_changes(place, idle_share)
+    return results
+
+
 def _of_peer(name: str, size: int, bench: Bench, peer: type[DrivenByFile], share: float | None = None) -> Results:
     proxy = peer(bench.folder(), ())
     joins = bench.of(_JOINS_FOR_P99 if size == SIZES[-1] else _FOR_MEDIAN, 3)
@@ -158,8 +171,10 @@ SCENARIOS = (
         Scenario(
             words=("scale",),
             results=(f"scale_{size}",),
-            runs={"rosterd": partial(_of_rosterd, size)} | for_each(partial(_of_peer, f"scale_{size}", size), _PEERS),
+            runs={"rosterd": partial(_of_versions if size == SIZES[-1] else _of_rosterd, size)}
+            | for_each(partial(_of_peer, f"scale_{size}", size), _PEERS),
             limit_s=_LARGEST_LIMIT_S if size == SIZES[-1] else 120,
+            takes_releases=size == SIZES[-1],
         )
         for size in SIZES
     ),
