@@ -22,6 +22,7 @@ from rosterd.admin.traffic import TrafficHistory
 from rosterd.api.explain import explanation
 from testbed.loopback import free_address
 from testbed.reports import at_work
+from tests.support.answers import judged
 
 Json = Mapping[str, Any]
 
@@ -75,7 +76,7 @@ class Stage:
             await asyncio.Event().wait()
         if self.is_away:
             raise web.HTTPServiceUnavailable
-        return self.status
+        return judged(self.status)
 
     async def _page(self, request: web.Request) -> web.Response:
         beside = page.Beside(charts(self.traffic, time.monotonic()), balancers=self.balancers)

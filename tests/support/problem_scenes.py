@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import cache
 from typing import NamedTuple
 
-from rosterd.api.problems.verdict import verdict_of
 from tests.page.scenes import Json, quiet, server, service
+from tests.support.answers import judged
 
 DAY_S = 86400
 UP, DOWN = server("up-1"), server("down-1", up=False, check="L4CON", down_reason="connection refused")
@@ -35,7 +35,9 @@ def backend(serving: int, *failed: str) -> Json:
 
 def acme(state: str, **fields: object) -> Json:
     row = {"name": f"{state}.test", "state": state, "reason": "", "expires_at": None, "next_attempt_at": None}
-    return {"acme": {"directory": "https://ca.test", "error": "", "states": {}, "names": [row], **fields}}
+    row |= {"remedy": "", "budget": "", "services": []}
+    known = {"directory": "https://ca.test", "error": "", "states": {}, "served": 0}
+    return {"acme": {**known, "names": [row], **fields}}
 
 
 def missing(node: str, *, warning: bool) -> Json:
@@ -154,7 +156,7 @@ class Shown(NamedTuple):
 
 def shown_in(status: Json) -> tuple[Shown, ...]:
     """Return the problems that screens list."""
-    listed = (each for each in verdict_of(status)["problems"] if each["listed"])
+    listed = (each for each in judged(status)["problems"] if each["listed"])
     return tuple(Shown(*(each[field] for field in Shown._fields)) for each in listed)
 
 
@@ -167,7 +169,7 @@ def status_with(*changes: Json) -> Json:
 
 @cache
 def _quiet() -> Json:
-    return _merged({**quiet(), "certificates": {"total": 0, "files": []}}, {"plan": {"action": "nothing"}})
+    return _merged({**quiet(), "certificates": {"total": 0, "valid": 0, "files": []}}, {"plan": {"action": "nothing"}})
 
 
 def _merged(old, new):

@@ -20,7 +20,7 @@ from aiohttp import web
 from rosterd.admin.charts import HEIGHT, SPARK_SLOTS, Charts
 from rosterd.api import acme_wording, schema, wording
 from rosterd.api.changes import changes
-from rosterd.api.problems.verdict import severity_of, verdict_of
+from rosterd.api.problems.verdict import severity_of
 from rosterd.api.wording import EVERYTHING, Json, Mood, Search, ServiceLines, service_lines, service_state, states_in
 
 if TYPE_CHECKING:
@@ -109,18 +109,17 @@ def render(
     beside: Beside = NOTHING_BESIDE,
     search: Search = EVERYTHING,
 ) -> str:
-    verdict = verdict_of(status)
-    problems = [each for each in verdict["problems"] if each["listed"]]
+    problems = [each for each in status["problems"] if each["listed"]]
     urgent = [each for each in problems if each["urgent"]]
     services, more_services = _listed(status, search)
     marks = acme_wording.marks(status.get("acme"))
-    headline = ", ".join(dict.fromkeys(each["kind"] for each in urgent)) or verdict["health"]["text"]
+    headline = ", ".join(dict.fromkeys(each["kind"] for each in urgent)) or status["health"]["text"]
     return _template("page.html").render(
         status=status,
         headline=headline,
         balancer_name=f"rosterd {status['agent'].get('address') or ''}".strip(),
         icon=_ICONS[severity_of(status)],
-        verdicts=(verdict["health"], verdict["sync"]),
+        verdicts=(status["health"], status["sync"]),
         subjects={each["subject"] for each in problems},
         at=now.strftime(_TIME),
         urgent=urgent,

@@ -1,4 +1,4 @@
-"""The field `acme` of `/v1/status` in words. It is None without ACME, and for a daemon of an earlier release."""
+"""The field `acme` of `/v1/status` in words. It is None without ACME."""
 
 from __future__ import annotations
 
@@ -49,9 +49,8 @@ def sentence(row: schema.AcmeName) -> str:
         return f"{name} has a certificate in tls.certificates"
     if state == "skipped":
         return f"{name} is not ordered: {row['reason']}"
-    # a daemon of 0.3.0 has neither
-    remedy = row.get("remedy", "")
-    budget = row.get("budget", "")
+    remedy = row["remedy"]
+    budget = row["budget"]
     text = f"{remedy}. It {_standing(row)}" if remedy else f"{name} {_standing(row)}"
     if reason := row["reason"].removeprefix(remedy).removeprefix("; "):
         text += ": " + with_url_once(reason)
@@ -75,7 +74,7 @@ def marks(acme: schema.Acme | None) -> dict[str, tuple[str, str]]:
     for row in acme["names"] if acme else ():
         if row["state"] in {"overdue", "failed", "pending"}:
             word = "not renewed" if row["expires_at"] else "no certificate"
-            for service in row.get("services", ()):
+            for service in row["services"]:
                 found.setdefault(service, (word, sentence(row)))
     return found
 

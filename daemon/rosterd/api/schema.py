@@ -107,9 +107,9 @@ class Balancer(TypedDict):
     servers_digest: str | None
     """Digest of the servers that its HAProxy runs: equal on balancers that serve the same ones."""
     rules_digest: str | None
-    """Equal on balancers whose services have the same rules; null while it starts, and for a version before 0.4.0."""
+    """Equal on balancers whose services have the same rules; null while it starts."""
     settings_digest: str | None
-    """Equal on balancers of one version with the same timeouts, retries, checks and the like; null before 0.5.0."""
+    """Equal on balancers of one version with the same timeouts, retries, checks and the like."""
     serving_for_s: Annotated[float | None, VOLATILE]
     """Seconds since these servers last changed."""
     acme_thumbprint: str | None

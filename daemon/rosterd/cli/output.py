@@ -17,7 +17,6 @@ from rich.cells import cell_len, set_cell_size
 from rosterd.api import wording
 from rosterd.api.changes import mood_of, sentence
 from rosterd.api.problems import kinds
-from rosterd.api.problems.verdict import verdict_of
 from rosterd.api.wording import BALANCER_TITLES, UNKNOWN, Json, Mood, ServerLine, ServiceLines, balancer_cells, duration
 from rosterd.cli.names import shortened
 from rosterd.escaping import escaped
@@ -130,24 +129,20 @@ def print_unhealthy(answer: schema.Status) -> None:
 
 def print_check(answer: schema.Status) -> None:
     """Print one line in the format of monitoring plugins."""
-    verdict = verdict_of(answer)
-    word = verdict["severity"].upper()
-    found = [f"{each['kind']}: {each['text']}" for each in verdict["problems"] if each["listed"]]
+    word = answer["severity"].upper()
+    found = [f"{each['kind']}: {each['text']}" for each in answer["problems"] if each["listed"]]
     _print_line(monitoring_line(word, "; ".join([plain(verdict_line(answer)), *found[:MAX_CHECK_PROBLEMS]])))
 
 
 def verdict_line(status: schema.Status) -> Line:
-    verdict = verdict_of(status)
-    health, sync = (
-        (escaped(each["text"]), STYLES[Mood(each["mood"])]) for each in (verdict["health"], verdict["sync"])
-    )
+    health, sync = ((escaped(each["text"]), STYLES[Mood(each["mood"])]) for each in (status["health"], status["sync"]))
     return health, (", ", ""), sync
 
 
 def problem_lines(status: schema.Status, omitted: Container[str]) -> Iterator[Line]:
     for line in wording.deploy_lines(status):
         yield ("deploy: ", STYLES[Mood.WAITING]), (escaped(line), "")
-    for problem in verdict_of(status)["problems"]:
+    for problem in status["problems"]:
         if problem["listed"] and problem["kind"] not in omitted:
             left = "" if problem["for_s"] is None else f" ({duration(problem['for_s'])} left)"
             style = STYLES[Mood.BAD if problem["urgent"] else Mood.WARN]

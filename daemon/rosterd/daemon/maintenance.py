@@ -37,7 +37,7 @@ ANSWER_WITHIN_S: Final = 2.0
 HAPROXY_WITHIN_S: Final = 0.5
 
 ATTEMPTS: Final = 3
-"""Gossip can lose a query, but a balancer of an earlier release never responds."""
+"""Gossip can lose a query."""
 
 
 class Maintenance:

@@ -278,7 +278,7 @@ class BalancerState:
     """Equal on balancers that give each declared route in use to the same service; empty if none can be declared."""
     acme_thumbprint: str = ""
     rules_digest: str = ""
-    """Equal on balancers whose services have the same rules; empty before 0.4.0."""
+    """Equal on balancers whose services have the same rules; empty while it starts."""
     missing_sets: tuple[str, ...] = ()
     """The first of the rule sets that members name, and that its settings lack."""
     settings_digest: str = ""

@@ -14,7 +14,7 @@ from rosterd.api.problems.kinds import KINDS
 from testbed.loopback import free_port
 from testbed.reports import EARLY
 from tests.page.scenes import HOSTILE, balancers, changed, event, quiet, server, service, troubled
-from tests.support.answers import status_answer
+from tests.support.answers import judged, status_answer
 from tests.support.insight import insight, serving
 
 NOW = datetime(2026, 11, 25, 16, 30, tzinfo=UTC)
@@ -49,7 +49,7 @@ def test_markup_is_well_formed_and_loads_only_own_files(
     status: dict[str, object], events: list[dict[str, object]]
 ) -> None:
     """Every element is closed, and the page has no inline script or style."""
-    tags = Tags(render(status, events, NOW))
+    tags = Tags(render(judged(status), events, NOW))
     assert tags.open == []
     links = [attributes[name] for _, attributes in tags.found for name in ("src", "href") if name in attributes]
     icons = {"page.svg", "page-warning.svg", "page-critical.svg"}
@@ -72,14 +72,17 @@ def test_hostile_text_adds_no_elements() -> None:
             **dict.fromkeys(("guard", "action_error"), text),
             "quarantined": [{"name": text, "reason": text}],
         }
-        return [tag for tag, _ in Tags(render(status, [changed(1, text, text), event(2, text, why=text)], NOW)).found]
+        return [
+            tag
+            for tag, _ in Tags(render(judged(status), [changed(1, text, text), event(2, text, why=text)], NOW)).found
+        ]
 
     assert page(HOSTILE) == page("harmless")
 
 
 def rows_of(status: Mapping[str, object], **query: str) -> list[str | None]:
     """Return the keys of the rows found by a search."""
-    tags = Tags(render(status, [], NOW, search=search_in(query))).found
+    tags = Tags(render(judged(status), [], NOW, search=search_in(query))).found
     return [attributes["data-key"] for tag, attributes in tags if tag == "tr" and "data-key" in attributes]
 
 
@@ -99,12 +102,12 @@ def test_each_of_thousands_of_servers_can_be_reached() -> None:
     status = quiet(service("shop", *map(server, names)), service("cache", server("memory")))
     pages = [rows_of(status, service="shop", **{"from": str(start)}) for start in range(0, len(names), MAX_SERVERS)]
     assert [name for page in pages for name in page] == names
-    assert f"from={MAX_SERVERS}" in render(status, [], NOW)
+    assert f"from={MAX_SERVERS}" in render(judged(status), [], NOW)
 
 
 def services_of(status: Mapping[str, object], **query: str) -> list[str | None]:
     """Return the services listed by a request."""
-    tags = Tags(render(status, [], NOW, search=search_in(query))).found
+    tags = Tags(render(judged(status), [], NOW, search=search_in(query))).found
     return [attributes["data-key"] for _, attributes in tags if (attributes.get("class") or "").startswith("service ")]
 
 
@@ -117,7 +120,7 @@ def test_each_of_many_services_can_be_reached() -> None:
     status = quiet(*(service(name, server(f"web-{name}", up=name != unhealthy)) for name in MANY_SERVICES))
     pages = [services_of(status, **{"from": str(start)}) for start in range(0, len(MANY_SERVICES), MAX_SERVICES)]
     assert [name for page in pages for name in page] == [unhealthy, *MANY_SERVICES[:-1]]
-    assert f"from={MAX_SERVICES}" in render(status, [], NOW)
+    assert f"from={MAX_SERVICES}" in render(judged(status), [], NOW)
 
 
 def test_search_among_many_services_lists_only_matching_ones() -> None:
@@ -136,7 +139,7 @@ def test_page_starts_at_the_first_server_if_the_number_is_invalid(start: str) ->
 def test_time_of_another_day_has_its_date() -> None:
     """The time of day alone would be misleading."""
     yesterday = {**event(1, "x.y"), "time": "2026-11-24T09:08:07.5Z"}
-    text = render(quiet(), [event(2, "a.b"), yesterday], NOW)
+    text = render(judged(quiet()), [event(2, "a.b"), yesterday], NOW)
     assert ">16:00:02<" in text
     assert ">2026-11-24 09:08:07<" in text
 
@@ -175,11 +178,11 @@ async def test_page_has_security_headers_and_its_content_type(path: str, kind: s
 
 def test_page_has_a_table_of_all_balancers() -> None:
     """The table names their differences. A single balancer has no table."""
-    text = render(quiet(), [], NOW, Beside(balancers=balancers()))
+    text = render(judged(quiet()), [], NOW, Beside(balancers=balancers()))
     assert Tags(text).open == []
     assert "lb-2 differs from lb-1 in the servers of web, for 12 s" in text
     assert '<td role="cell" data-label="State">unreachable</td>' in text
-    assert 'id="balancers"' not in render(quiet(), [], NOW)
+    assert 'id="balancers"' not in render(judged(quiet()), [], NOW)
 
 
 @pytest.mark.parametrize(
@@ -189,7 +192,7 @@ def test_page_has_a_table_of_all_balancers() -> None:
 def test_one_of_200_declared_services_is_found_by_its_host(find: str, expected: list[str]) -> None:
     declared = (service(f"s{number}", server("web-1"), source="declared") for number in range(200))
     status = quiet(service("own", server("web-1"), source="settings"), *declared)
-    tags = Tags(render(status, [], NOW, search=search_in({"find": find}))).found
+    tags = Tags(render(judged(status), [], NOW, search=search_in({"find": find}))).found
     assert [each["data-key"] for tag, each in tags if tag == "details" and "data-key" in each] == expected
     assert sum(each.get("class") == "source" for _, each in tags) == len(expected)
 
@@ -211,6 +214,6 @@ def test_one_of_200_declared_services_is_found_by_its_host(find: str, expected: 
     ],
 )
 def test_passing_checks_do_not_make_a_service_healthy(fields: dict[str, object], headline: str, state: str) -> None:
-    text = render(quiet(service("shop", server("web-1"), **fields)), [], NOW)
+    text = render(judged(quiet(service("shop", server("web-1"), **fields))), [], NOW)
     assert f">{headline}</p>" in text
     assert f'<span class="state warn">{state}</span>' in text

@@ -6,12 +6,13 @@ import os
 
 import pytest
 
-from rosterd.api.problems.verdict import severity_of, verdict_of
+from rosterd.api.problems.verdict import severity_of
 from rosterd.api.status import MAX_FILES, certificates_answer
 from rosterd.api.wording import details_of
 from rosterd.certificates.changes import CertificateFile
 from rosterd.system.files import unreadable
 from tests.page.scenes import quiet, server, service
+from tests.support.answers import judged
 from tests.support.problem_scenes import Shown, shown_in
 
 NOW = 1_800_000_000.0
@@ -83,9 +84,9 @@ def test_rejected_file_is_urgent_if_clients_notice() -> None:
 @pytest.mark.parametrize("count", [1, MAX_FILES + 1])
 def test_verdict_says_that_no_certificate_is_valid(bad, count):
     status = {**quiet(service("nodes", server("web"))), "certificates": certificates_answer([bad] * count, NOW)}
-    assert (verdict_of(status)["health"]["text"], severity_of(status)) == ("HTTPS has no valid certificate", 1)
+    assert (judged(status)["health"]["text"], severity_of(judged(status))) == ("HTTPS has no valid certificate", 1)
     status["certificates"] = certificates_answer([*[bad] * count, good("b", 60)], NOW)
-    assert (verdict_of(status)["health"]["text"], severity_of(status)) == ("healthy", 1)
+    assert (judged(status)["health"]["text"], severity_of(judged(status))) == ("healthy", 1)
 
 
 def test_remedy_for_an_unreadable_file_has_the_ids_of_the_process():

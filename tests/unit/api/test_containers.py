@@ -18,6 +18,7 @@ from rosterd.services.table import ServiceTable
 from rosterd.settings import ServiceSettings
 from testbed.members import record, table_of
 from tests.page.scenes import quiet, service
+from tests.support.answers import judged
 from tests.support.explained import EMPTY, report
 
 TAGS = {"node": "app", "role": "backend", "port": "61000", "registrar": "a/1", "registrar.target": "172.18.0.2:8000"}
@@ -105,7 +106,7 @@ def test_site_that_has_members_again_is_not_removed():
 def test_removed_site_is_a_warning_and_any_other_without_members_is_critical(removed, severity, command):
     status = quiet(service("blog", serving=0, min_servers=1, forgotten_in_s=80_000.0, removed=removed))
     (trouble,) = problems_of(status)
-    assert (severity_of(status), str(trouble.command)) == (severity, f"rosterd {command} blog")
+    assert (severity_of(judged(status)), str(trouble.command)) == (severity, f"rosterd {command} blog")
 
 
 @pytest.mark.parametrize("status", ["alive", "failed"])

@@ -14,13 +14,14 @@ from rosterd.admin.problem_watch import ProblemWatch
 from rosterd.api import schema
 from rosterd.api.overview import overview_of
 from rosterd.api.problems.kinds import HELP_PAGE, KINDS, Kind
-from rosterd.api.problems.verdict import MAX_SHOWN, problems_of, severity_of, verdict_of
+from rosterd.api.problems.verdict import MAX_SHOWN, problems_of, severity_of
 from rosterd.api.wording import service_state
 from rosterd.settings import ServiceSettings
 from rosterd.telemetry.metrics import Metrics
 from testbed.markdown import Page
 from testbed.reports import at_work
 from tests.page.scenes import Json, server
+from tests.support.answers import judged
 from tests.support.problem_scenes import DOWN, QUOTED, SCENES, UP, site, status_with
 
 TREE = Path(__file__).parents[3]
@@ -45,8 +46,8 @@ def test_kind_has_a_problem_a_gauge_an_alert_events_and_help(kind: Kind) -> None
     assert kind in SCENE_OF, "add a scene to tests/support/problem_scenes.py"
     scene, labels = SCENE_OF[kind], {"kind": kind.word, "severity": kind.severity.word}
     status = status_with(scene)
-    assert any(labels.items() <= each.items() for each in verdict_of(status)["problems"])
-    assert severity_of(status) >= kind.severity
+    assert any(labels.items() <= each.items() for each in judged(status)["problems"])
+    assert severity_of(judged(status)) >= kind.severity
 
     collector = MetricsCollector(Metrics(), overview_of(at_work()), (), problems=list(problems_of(status)))
     gauge = next(each for each in collector.collect() if each.name == "rosterd_problems")
@@ -117,7 +118,7 @@ def test_members_cannot_flood_the_log() -> None:
 )
 def test_all_is_well_only_with_the_expected_number_up(up: int, severity: int, state: str, found: set[str]) -> None:
     status = status_with(site("db", *(server(f"db-{number}", up=number < up) for number in range(4)), expected_up=2))
-    assert (severity_of(status), service_state(status["services"][-1])[0]) == (severity, state)
+    assert (severity_of(judged(status)), service_state(status["services"][-1])[0]) == (severity, state)
     assert {each.kind.word for each in problems_of(status)} == found
 
 
@@ -126,7 +127,7 @@ def test_starting_server_of_a_deploy_is_no_problem() -> None:
 
 
 def test_failed_server_on_another_page_of_an_older_daemon_counts() -> None:
-    assert severity_of(status_with(site("shop", UP, states={"up": 1, "down": 1}))) == 1
+    assert severity_of(judged(status_with(site("shop", UP, states={"up": 1, "down": 1})))) == 1
 
 
 def test_optional_fields_that_are_read_exist() -> None:

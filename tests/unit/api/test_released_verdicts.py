@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from rosterd.cli.output import print_check, print_status
+from tests.support.answers import judged
 from tests.support.problem_scenes import SCENES, status_with
 
 LINES = Path(__file__).with_name("released_verdicts.txt").read_text(encoding="utf-8").splitlines()
@@ -25,8 +26,8 @@ def printed(*names: str) -> str:
     """Return the line of `status --check`, and what `status` prints above its table."""
     status = status_with(*(SCENES[name] for name in names))
     with contextlib.redirect_stdout(io.StringIO()) as output:
-        print_check(status)
-        print_status(status)
+        print_check(judged(status))
+        print_status(judged(status))
     return output.getvalue().partition("\n\n")[0]
 
 

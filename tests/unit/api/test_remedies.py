@@ -9,12 +9,13 @@ from pathlib import Path
 import pytest
 
 from rosterd.api.problems import kinds
-from rosterd.api.problems.verdict import problems_of, verdict_of
+from rosterd.api.problems.verdict import problems_of
 from rosterd_node.hosts import containers
 from rosterd_node.hosts.config import HostConfig
 from rosterd_node.shared.advice import spell
 from rosterd_node.shared.setups import Setup, detect
 from tests.page.scenes import quiet, service, troubled
+from tests.support.answers import judged
 
 TREE = Path(__file__).parents[3]
 
@@ -64,7 +65,7 @@ def test_command_fits_a_docker_host() -> None:
 
 def test_refused_declaration_is_in_the_headline() -> None:
     refused = [{"service": "blog", "members": ["blog-1"], "reason": "host a.test already leads to shop"}]
-    assert verdict_of({**quiet(), "declaration_errors": refused})["health"]["mood"] == "warn"
+    assert judged({**quiet(), "declaration_errors": refused})["health"]["mood"] == "warn"
 
 
 def test_every_trouble_of_a_status_has_a_remedy() -> None:

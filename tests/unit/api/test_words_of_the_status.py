@@ -7,11 +7,12 @@ from typing import Any
 import pytest
 
 from rosterd import hold_reasons
-from rosterd.api.problems.verdict import problems_of, severity_of, verdict_of
+from rosterd.api.problems.verdict import problems_of, severity_of
 from rosterd.api.wording import Mood, ServiceLines, details_of, duration, recent_figures, service_lines
 from rosterd.model import Status
 from rosterd.policy import hold
 from tests.page.scenes import Json, quiet, server, service, troubled
+from tests.support.answers import judged
 from tests.support.problem_scenes import Shown, shown_in
 
 MANY = 1000
@@ -110,7 +111,7 @@ class TestTroubles:
     def test_service_without_a_server_that_is_up_is_urgent(self, rows: tuple[Json, ...]) -> None:
         """A service with a leaving server still serves, so that it has no trouble."""
         status = quiet(service("nodes", *rows), service("cache", server("d")))
-        first = verdict_of(status)["problems"][0]
+        first = judged(status)["problems"][0]
         assert (first["kind"], first["subject"], first["urgent"]) == ("not serving", "nodes", True)
         leaving = [{"name": "web-0", "leaving_for_s": 3.5, "sessions": 2, "finishing": False}]
         assert not [each for each in shown_in(quiet(service("nodes", *rows, leaving=leaving))) if each.urgent]
@@ -118,19 +119,19 @@ class TestTroubles:
     def test_static_server_in_place_of_members_is_a_warning(self) -> None:
         status = quiet(service("nodes", template_servers=[static("sorry")]))
         assert [(each.kind, each.urgent) for each in shown_in(status)] == [("fallback", False)]
-        assert severity_of(status) == 1
+        assert severity_of(judged(status)) == 1
 
     def test_service_of_static_servers_is_judged_like_any_other(self) -> None:
         for ups, state, severity in ((True, True), "healthy", 0), ((True, False), "degraded", 1), ((False,), "down", 2):
             rows = [static(f"s{number}", up=up) for number, up in enumerate(ups)]
             found = {**routed("old", match={}), "template_servers": rows}
-            assert (lines_of(found).state, severity_of(quiet(found))) == (state, severity)
+            assert (lines_of(found).state, severity_of(judged(quiet(found)))) == (state, severity)
             assert lines_of(found).up == f"{sum(ups)}/{len(ups)}"
 
     def test_canary_without_a_healthy_server_is_not_an_outage(self) -> None:
         for rows, state, severity in ((), "idle", 0), ((server("a", up=False),), "degraded", 1):
             found = {**routed("next", *rows, canary_of="shop", canary_percent=5.0), "serving": 0, "min_servers": 1}
-            assert (lines_of(found).state, severity_of(quiet(found))) == (state, severity)
+            assert (lines_of(found).state, severity_of(judged(quiet(found)))) == (state, severity)
 
     def test_differences_that_stay_after_a_reload_are_troubles(self) -> None:
         """No reload is made for some of them, and others remain after one."""
@@ -303,7 +304,7 @@ def test_page_with_some_of_the_servers_has_the_verdict_of_all() -> None:
     states = {"up": 990, "down": 10, "unknown": 0, "drain": 0, "maint": 0}
     rows = [server(f"web-{number}", up=False, check="L4CON") for number in range(5)]
     status = {**quiet(service("nodes", *rows, states=states)), "page": {"total": 10, "next": "nodes/web-4"}}
-    assert verdict_of(status)["health"]["text"] == "10 of 1000 servers down"
+    assert judged(status)["health"]["text"] == "10 of 1000 servers down"
     shown = lines_of(status["services"][0])
     assert (shown.up, shown.more) == ("990/1000", 995)
     (trouble,) = shown_in(status)

@@ -17,6 +17,7 @@ from rosterd.cli.output import (
     print_unhealthy,
 )
 from tests.page.scenes import Json, quiet, server, service, troubled
+from tests.support.answers import judged
 
 BAD = "a\x1b[2J\n\u202e\ud800\U000e0001\\b"
 SHOWN = r"a\u001b[2J\u000a\u202e\ud800\U000e0001\b"
@@ -49,7 +50,7 @@ STATES = {
     ("shows", "answer", "times"),
     [
         (print_members, {"members": [{**MEMBER, "quarantined": BAD, "tags": {BAD: BAD}}]}, 6),
-        (print_status, STATUS, 7),
+        (print_status, judged(STATUS), 7),
         (print_plan, PLAN, 8),
         (print_states, STATES, 1),
     ],
@@ -69,7 +70,7 @@ def test_status_begins_with_verdict_problems_and_servers(capsys: pytest.CaptureF
     rows = server("web-1", health_age_s=90_061), server("web-2", up=False, check="L4CON"), server("web-3", up=None)
     leaving = [{"name": "web-0", "leaving_for_s": 3.5, "sessions": 2, "finishing": False}]
     by_hand = server("web-4", state="drain", weight=0, manual_state="drain", address="2001:db8::1")
-    print_status({**quiet(service("nodes", *rows, by_hand, leaving=leaving)), "uptime_s": 90_061.0})
+    print_status(judged({**quiet(service("nodes", *rows, by_hand, leaving=leaving)), "uptime_s": 90_061.0}))
     lines = [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]
     assert lines[:12] == [
         "health checks pending, in sync",
@@ -93,7 +94,7 @@ def test_unhealthy_servers_can_be_shown_without_the_others(capsys: pytest.Captur
     rows = (
         server(f"web-{number}", up=number != 7, down_reason="its port refuses connections") for number in range(200)
     )
-    print_unhealthy(quiet(service("nodes", *rows)))
+    print_unhealthy(judged(quiet(service("nodes", *rows))))
     lines = capsys.readouterr().out.splitlines()
     assert [line.split()[0] for line in lines if "10.0.0.1:" in line] == ["web-7"]
     assert "199 more servers not shown" in lines
@@ -120,7 +121,7 @@ def test_line_for_a_monitoring_system_starts_with_the_state(
     rows: list[Json], line: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The word matches the exit code."""
-    print_check(quiet(service("nodes", *rows)))
+    print_check(judged(quiet(service("nodes", *rows))))
     assert capsys.readouterr().out == f"{line}\n"
 
 

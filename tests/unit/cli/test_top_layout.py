@@ -15,6 +15,7 @@ from rosterd.cli.output import plain, width_of
 from rosterd.cli.queries import AdminAddress
 from rosterd.cli.top import LastAnswer, picture, with_others
 from tests.page.scenes import Json, changed, event, joined, quiet, server, service, troubled
+from tests.support.answers import judged
 from tests.support.traffic import busy_hour
 
 EVENTS = (joined(1, "web-1", "ab12.4"), changed(2, "web-1", "ab12.4"), event(3, "guard.engaged", level="warning"))
@@ -23,7 +24,7 @@ WIDE = 1000
 
 def answer(status: Json | None, events: Sequence[Json] = EVENTS, error: str = "") -> LastAnswer:
     """Return an answer of the daemon, received at 16:15."""
-    return LastAnswer(AdminAddress(), "16:15:00", status, events, error=error)
+    return LastAnswer(AdminAddress(), "16:15:00", status and judged(status), events, error=error)
 
 
 def text(found: LastAnswer, width: int = WIDE, height: int = WIDE) -> str:

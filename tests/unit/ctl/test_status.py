@@ -8,7 +8,7 @@ from subprocess import CompletedProcess
 
 import pytest
 
-from rosterd.api.problems.verdict import severity_of, verdict_of
+from rosterd.api.problems.verdict import severity_of
 from rosterd.cli.output import print_check
 from rosterd_ctl.commands import history, needs, ps, restart, snapshots
 from rosterd_ctl.commands.passthrough import calls, status
@@ -17,6 +17,7 @@ from rosterd_ctl.remote.hosts import BALANCER
 from tests.simulation.releases.balancer import Balancer
 from tests.simulation.releases.connection import REGISTRAR
 from tests.simulation.releases.world import World
+from tests.support.answers import judged
 from tests.support.problem_scenes import SCENES, status_with
 
 AS_JSON = ("rosterd", "status", "--unhealthy", "--json")
@@ -45,19 +46,19 @@ def check(world, name="", *hosts):
 @pytest.mark.parametrize("names", [["quiet"], ["host"], ["too few", "down", "guard", "barred", "disk full"]])
 def test_check_from_the_problems_is_the_line_that_the_balancer_would_print(world, names):
     answer = status_with(*map(SCENES.get, names))
-    world.web1.programs[AS_JSON] = lambda _container: (0, json.dumps(verdict_of(answer)), "")
+    world.web1.programs[AS_JSON] = lambda _container: (0, json.dumps(judged(answer)), "")
     found = check(world)
     with redirect_stdout(StringIO()) as printed:
-        print_check(answer)
-    assert found == (severity_of(answer), printed.getvalue().strip())
+        print_check(judged(answer))
+    assert found == (severity_of(judged(answer)), printed.getvalue().strip())
 
 
 def test_bar_in_a_text_never_reaches_the_line_of_a_check(world):
     """Nagios would take the rest for performance data."""
     answer = {**status_with(), "quarantined": [{"name": "a|b", "address": None, "reason": "tag port '8|0' is wrong"}]}
-    world.web1.programs[AS_JSON] = lambda _container: (0, json.dumps(verdict_of(answer)), "")
+    world.web1.programs[AS_JSON] = lambda _container: (0, json.dumps(judged(answer)), "")
     with redirect_stdout(StringIO()) as printed:
-        print_check(answer)
+        print_check(judged(answer))
         status.print_failed_check(OSError("no file 8|0"))
     for line in (check(world)[1], *printed.getvalue().splitlines()):
         assert "|" not in line

@@ -4,8 +4,7 @@
 the exit code from them. A new problem is a row, a `yield` in a detector, a section of the troubleshooting page,
 and a rule in `notify/endings.py`.
 
-The status may be that of an older daemon, so detectors read newer fields with `get`. The results are plain text; the
-caller escapes them.
+The results are plain text; the caller escapes them.
 """
 
 from rosterd.api.problems.balancer import OPEN_GOSSIP

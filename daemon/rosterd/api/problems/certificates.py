@@ -37,7 +37,7 @@ def of_acme(status: schema.Facts) -> Iterator[Problem]:
 def of_files(status: schema.Facts) -> Iterator[Problem]:
     certificates = wording.certificates_in(status)
     acme = status.get("acme")
-    has_valid = certificates.get("valid") != 0 or (acme and acme.get("served"))  # 0.1.0 does not count them
+    has_valid = certificates["valid"] or (acme and acme["served"])
     urgent = kinds.CERTIFICATE if has_valid else kinds.NO_CERTIFICATE
     for row in certificates["files"]:
         if row["expires_in_s"] is None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 
 from rosterd.api import wording
 from rosterd.api.problems import balancer, certificates, hosts, kinds, servers, services
@@ -36,15 +36,8 @@ def problems_of(status: schema.Facts) -> Iterator[Problem]:
         yield from detect(status)
 
 
-def verdict_of(status: schema.Facts) -> schema.Verdict:
-    """Return the daemon's verdict. A daemon before 0.8.0 gives none, so its status is judged here."""
-    if "problems" in status:
-        return cast("schema.Verdict", status)
-    return judge(status, tuple(problems_of(status)))
-
-
-def severity_of(status: schema.Facts) -> Severity:
-    return Severity[verdict_of(status)["severity"].upper()]
+def severity_of(verdict: schema.Verdict) -> Severity:
+    return Severity[verdict["severity"].upper()]
 
 
 def judge(status: schema.Facts, problems: Sequence[Problem]) -> schema.Verdict:

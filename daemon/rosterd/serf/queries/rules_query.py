@@ -1,7 +1,7 @@
 """The Serf query for the digest of each service's rules. It is sent only when the rules of balancers differ.
 
 A response has room for about 30 services, so they come in pages, in the order of their names. The payload is the last
-name of the page before. Balancers before 0.4.0 do not respond, and are not asked.
+name of the page before.
 """
 
 from __future__ import annotations
