@@ -49,11 +49,12 @@ def test_values_that_look_alike_are_equally_bold():
 
 
 def test_goals_of_a_partial_run_are_met_missed_or_not_measured():
-    ours = {"rosterd": {"join_p50_s": 0.04, "join_added_twice": 1}}
-    peers = {"nginx": {"join_p50_s": 0.3}, "envoy": {"join_p50_s": 0.2}}
+    ours = {"rosterd": {"join_p50_s": 0.04, "join_p99_s": 0.3, "join_added_twice": 1}}
+    peers = {"nginx": {"join_p50_s": 0.3, "join_p99_s": 0.5}, "envoy": {"join_p50_s": 0.2}}
     assert [row[1:] for row in goal_rows({"scale_10000": ours | peers, "burst": {"rosterd": {"p50_s": 0.2}}})] == [
         ("200 ms", "", "", "at most 1.5 x", "not measured"),
         ("40 ms", "nginx or envoy: 200 ms", "0.20", "at most 0.21 x", "met"),
+        ("300 ms", "nginx: 500 ms", "0.60", "at most 0.5 x", "MISSED"),
         ("1", "", "", "at most 0", "MISSED"),
     ]
 

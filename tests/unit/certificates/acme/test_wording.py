@@ -20,6 +20,6 @@ URL = "http://a.example.org:80/.well-known/acme-challenge/token"
 )
 def test_url_is_shown_once(reason, shown):
     row = {"name": "a.example.org", "state": "failed", "reason": reason, "expires_at": None, "next_attempt_at": None}
-    assert sentence(row).endswith(f": {shown}")
+    assert sentence({**row, "remedy": "", "budget": ""}).endswith(f": {shown}")
     event = {"event": "acme.order_failed", "name": row["name"], "error": reason}
     assert changes.sentence(event).endswith(f": {shown}")
