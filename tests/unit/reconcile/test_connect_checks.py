@@ -11,6 +11,7 @@ from rosterd.reconcile.checks import connect_checks
 from rosterd.settings import ServiceSettings
 from tests.support.deciding import LIMITS, VIEW, names, web
 from tests.support.loop import SETTINGS, TEMPLATE, blueprint, loop_beside_haproxy
+from tests.support.loop_clock import hurried
 from tests.support.waiting import until
 
 
@@ -81,7 +82,8 @@ async def test_first_connection_to_a_tcp_server_is_the_last(tmp_path, mode):
     await connections.end_with(False, False)
     assert checks.unreachable == {("nodes", "web-1")}
     connections.results.put_nowait(item=True)
-    await asyncio.sleep(60)
+    with hurried():
+        await asyncio.sleep(60)
     assert (len(connections.tried), checks.unreachable) == (3, set())
     checks.close()
 
