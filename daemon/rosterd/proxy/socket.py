@@ -14,8 +14,9 @@ import asyncio
 import errno
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
+from math import ceil
 from pathlib import Path
 from typing import cast
 
@@ -41,6 +42,10 @@ In this time it about fills the socket's buffer. A longer rest would make it wai
 """
 
 TAKE_EVERY_S = 0.005
+
+LINES_PER_DEADLINE = 100
+MAX_DEADLINES = 5
+"""A long batch gets several deadlines. HAProxy 3.2 collects its replies, so they cannot show that it is at work."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +85,9 @@ class HAProxySocket:
 
         Raises `ProxyUnreachable` as `ask` does, and `ProxyGarbled` if the number of replies differs.
         """
-        async with self._exchange(_Batch(batch(lines))) as exchange:
+        deadlines = min(ceil((len(lines) or 1) / LINES_PER_DEADLINE), MAX_DEADLINES)
+        patient = replace(self, deadline_s=deadlines * self.deadline_s)
+        async with patient._exchange(_Batch(batch(lines))) as exchange:  # noqa: SLF001  it is of this class
             return split_replies(_decoded(await exchange.response), len(lines))
 
     @asynccontextmanager

@@ -72,6 +72,12 @@ async def test_late_commands_are_dropped_and_have_no_full_poll_among_them(listen
     assert not is_read(connection)
 
 
+@pytest.mark.parametrize(("lines", "within_s"), [(1, "0.05"), (100, "0.05"), (101, "0.1"), (3_000, "0.25")])
+async def test_long_batch_gets_more_time_up_to_a_limit(impatient, lines, within_s):
+    with pytest.raises(ProxyUnreachable, match=f"within {within_s} s"):
+        await impatient.ask_batch(["show info"] * lines)
+
+
 async def test_number_of_open_connections_has_a_limit(listener, impatient):
     polls = [observe(impatient) for _ in range(MAX_CONNECTIONS + 3)]
     await asyncio.gather(*polls, return_exceptions=True)
