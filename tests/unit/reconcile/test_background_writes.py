@@ -183,3 +183,14 @@ async def test_bug_in_an_update_is_logged_by_the_loop(loop: Loop) -> None:
     async with asyncio.timeout(60.0):
         await running
     assert names_on_disk(loop) == ["web-1", "web-2"]
+
+
+async def test_change_that_the_text_does_not_show_leaves_no_write_pending(tmp_path: Path) -> None:
+    """The servers that a new daemon has adopted change in this way when the agent lists their members."""
+    async with loop_beside_haproxy(tmp_path) as loop:
+        for node in ("one", "other"):
+            loop.members(record("web-1", node=node))
+            await loop.turns(4, PAUSE_S)
+        for _ in range(3):
+            await loop.turns(1)
+            assert not loop.report().config_file_pending

@@ -107,7 +107,7 @@ class ConfigWriter:
         now = self._clock()
         self._request_write(desired, now)
         if self._background is None and (self._job.is_due(now) or self._changes_services(desired)):
-            if self._disk.read() == desired.text:
+            if self._has_text_of(desired):
                 self._skip_write(desired)
             elif self._may_write(outcome):
                 self._job.cancel()  # later changes need another write
@@ -118,7 +118,7 @@ class ConfigWriter:
         """Write the file, because HAProxy may start from it at any moment. The last chance ignores the back-off."""
         await self.wait_for_file()
         desired = outcome.desired
-        if self._is_on_disk(desired) or self._disk.read() == desired.text:
+        if self._is_on_disk(desired) or self._has_text_of(desired):
             self._skip_write(desired)
             return
         self._job.target = desired
@@ -195,7 +195,17 @@ class ConfigWriter:
         """
         config = self._disk.read()
         last = self._last_match
-        is_same = last.desired.has_text_of(desired) if last and config is last.config else config == desired.text
+        if last is None or config is not last.config:
+            return self._has_text_of(desired)
+        is_same = last.desired.has_text_of(desired)
+        if is_same:
+            self._last_match = _Match(config, desired)
+        return is_same
+
+    def _has_text_of(self, desired: Desired) -> bool:
+        """Compare the whole text, which may be the same although servers differ, such as in an unused tag."""
+        config = self._disk.read()
+        is_same = config == desired.text
         if is_same:
             self._last_match = _Match(config, desired)
         return is_same
