@@ -25,8 +25,11 @@ from rosterd_node.shared.tags import REGISTRAR
 
 DAY_S: Final = 86_400.0
 REMEMBERED_S: Final = 400 * DAY_S
-SHOWN_AFTER_S: Final = 60.0
-"""How long a machine is missing before the status names it. A restart, or a replacement, is usually faster."""
+SHOWN_AFTER_S: Final = 50.0
+"""How long a machine is missing before the status names it. A restart, or a replacement, is usually faster.
+
+It is two searches less than the default `policy.hold_s`, or the status would be healthy between the two problems.
+"""
 SHOWN_S: Final = 7 * DAY_S
 
 MAX_REMEMBERED: Final = 64

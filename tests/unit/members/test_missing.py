@@ -7,11 +7,13 @@ from rosterd.members.missing import (
     LONGEST_PAUSE_S,
     MAX_REMEMBERED,
     REMEMBERED_S,
+    SHOWN_AFTER_S,
     SHOWN_S,
     DialResult,
     MissingMachines,
 )
 from rosterd.model import Snapshot
+from rosterd.settings import Settings
 from testbed.members import record
 
 OWN = record("lb1", "10.0.0.100", role="balancer")
@@ -40,6 +42,12 @@ def dialled(missing, now=0.0):
 
 def shown(missing, now=100.0, warning_s=DAY_S):
     return {each.node: each.is_warning for each in missing.shown(now, warning_s)}
+
+
+def test_status_names_a_dead_machine_before_its_server_is_removed():
+    """One search may come late for the failure, and another for the end of the wait."""
+    settings = Settings()
+    assert SHOWN_AFTER_S + 2 * settings.serf.seed_interval_s <= settings.policy.hold_s
 
 
 def test_reaped_machine_is_dialled_and_shown():

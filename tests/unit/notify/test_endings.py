@@ -268,4 +268,6 @@ def test_blocked_gossip_is_one_alert_although_machines_fail_and_return_one_by_on
     ids=["alone", "with the guard", "with the guard's end", "after a scale-in"],
 )
 def test_missing_machine_is_told_no_later_because_it_serves(scenes):
-    assert ("missing", "web1") in [each.finding.key for news, _ in news_of(*scenes, polls=1) for each in news]
+    """The status has it 10 s before its minute is over, so the next poll tells it."""
+    told = news_of(*scenes, scenes[-1], polls=1)
+    assert ("missing", "web1") in [each.finding.key for news, _ in told for each in news]

@@ -83,12 +83,12 @@ def test_problem_does_not_end_while_the_balancer_cannot_see_it():
 
 
 def test_machine_that_is_only_a_note_by_now_has_not_returned():
-    sent = messages([(LOST, 0, 100)], 999, circumstances=lambda now: {"hidden": [LOST.key] if now < 500 else []})
-    assert sent == {0: ["+missing"], 560: ["-missing"]}
+    sent = messages([(LOST, 50, 100)], 999, circumstances=lambda now: {"hidden": [LOST.key] if now < 500 else []})
+    assert sent == {60: ["+missing"], 560: ["-missing"]}
 
 
 def test_lost_machine_does_not_hide_the_next_server_that_goes_down():
-    sent = messages([(DOWN, 0, 75), (LOST, 60, 999), (DOWN, 300, 400)], 900)
+    sent = messages([(DOWN, 0, 75), (LOST, 50, 999), (DOWN, 300, 400)], 900)
     assert sent == {60: ["+down", "+missing"], 360: ["+down"], 460: ["-down"]}
 
 
