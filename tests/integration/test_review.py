@@ -319,3 +319,17 @@ def test_table_that_cannot_get_peers_is_a_warning_only_if_a_join_reloads(check, 
     sticking = "stick-table type ip size 1k\nstick on src"
     assert finding in check(GLOBAL="unix-bind prefix /var/lib/haproxy", BACKEND=sticking, OPTIONS=options).output
     assert finding not in check(BACKEND=sticking, OPTIONS=options).output
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_open"),
+    [
+        ("peer local {{ proxy.wait_socket }}.peers", True),
+        ("bind abns@tables\nserver local", True),
+        ("bind {{ proxy.runtime_socket }}.peers mode 600\nserver local", False),
+    ],
+)
+def test_peers_on_an_abstract_socket_are_a_warning(check, lines, is_open):
+    sticking = f"stick-table type ip size 1k peers reload\nstick on src\npeers reload\n{lines}"
+    result = check(template=f"{FILE}\nbackend sticky\n{sticking}\n", GLOBAL="localpeer local")
+    assert (result.exit_code, "[open-peers]" in result.output) == (0, is_open), result.output

@@ -20,7 +20,7 @@ from rosterd.config.review.old_lines import client_ports_by_backend, differences
 from rosterd.config.review.overridden_lines import overridden_description, overridden_json_log
 from rosterd.config.review.repeated_writes import repeated_writes
 from rosterd.config.review.server_lines import fixed_choices, second_writer, unchecked_members, unequal_weights
-from rosterd.config.review.stick_tables import emptied_tables
+from rosterd.config.review.stick_tables import emptied_tables, open_peers
 from rosterd.config.review.sticky_clients import (
     cutting_drains,
     failing_leaves,
@@ -183,6 +183,7 @@ def _of_text(
     yield from of_joins
     joins_reload = _reloads_by_design(revision) or any(each.kind is Kind.JOIN_RELOADS for each in of_joins)
     yield from emptied_tables(proxies, _peers_section(sampled.text), joins_reload=joins_reload)
+    yield from open_peers(sampled.text)
 
 
 def _of_joins(

@@ -83,6 +83,7 @@ class Kind(Enum):
     MAINTENANCE_HEADERS = "maintenance-headers", WARNING
     MISREAD_RECEIVER = "misread-receiver", WARNING
     OPEN_GOSSIP = "open-gossip", WARNING
+    OPEN_PEERS = "open-peers", WARNING
     MISSING_CERTIFICATE = "missing-certificate", WARNING, "certificates.md"
     EXPIRING_CERTIFICATE = "expiring-certificate", WARNING, "certificates.md"
 

@@ -1,4 +1,4 @@
-"""Finds the stick rules whose table a reload empties, since rosterd cannot give it peers.
+"""Finds the stick rules whose table a reload empties, since rosterd cannot give it peers, and peers that are open.
 
 A table for a rate limit has no such rule.
 """
@@ -12,6 +12,7 @@ from rosterd.config.review.finding import Finding
 from rosterd.config.review.kinds import Kind
 from rosterd.config.review.servers import name_of
 from rosterd.proxy.config_text.kept_tables import PEERS, table_of
+from rosterd.proxy.config_text.lines import section_texts
 from rosterd.proxy.config_text.proxies import Proxy
 
 _LOCAL_PEER = (
@@ -40,6 +41,18 @@ def emptied_tables(proxies: Sequence[Proxy], peers: str, *, joins_reload: bool) 
             elif not has_peers:
                 fact = f"in {proxy.title}, {reload} empties the table of `stick`, so clients move to other servers"
                 yield Finding(kind, fact, _lines_for_peers(table, peers), rule.text)
+
+
+def open_peers(text: str) -> Iterator[Finding]:
+    """Yield a finding for each abstract socket of a section `peers`: it has no mode, and peers have no login."""
+    for number, section in section_texts(text):
+        if section.head.keyword != "peers":
+            continue
+        for line in section.lines(number):
+            if any(word.startswith(("abns@", "abnsz@")) for word in line.words):
+                fact = f"any local user can read and write the tables of `peers {section.head.name}` by this socket"
+                remedy = "write `bind {{ proxy.runtime_socket }}.peers mode 600` and `server local` in its place"
+                yield Finding(Kind.OPEN_PEERS, fact, remedy, line.text)
 
 
 def _tables_without_peers(proxies: Sequence[Proxy]) -> set[str]:
