@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import socket
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -244,11 +245,12 @@ def test_edit_behind_a_symbolic_link_is_applied(balancer: Balancer) -> None:
 
 
 def test_sighup_tries_a_rejected_edit_again(balancer: Balancer) -> None:
-    """The edit needs a file that was missing before. Template and settings have not changed since."""
-    page, mark = balancer.directory / "page.http", balancer.daemon.mark()
-    replace(balancer.template, edited(balancer, f"{GOOD_LINE}    errorfile 500 {page}\n"))
-    assert "`errorfile`" in rejected(balancer, mark)["error"]
-    page.write_text("HTTP/1.0 500 Sorry\r\n\r\nsorry\n")
+    """The edit needs a port that was taken before. A missing file would not do: its arrival retries the edit."""
+    mark = balancer.daemon.mark()
+    with socket.create_server((balancer.address, 0)) as taken:
+        port = taken.getsockname()[1]
+        replace(balancer.template, edited(balancer, f"{GOOD_LINE}    bind {balancer.address}:{port}\n"))
+        assert str(port) in rejected(balancer, mark)["error"]
     throughout(lambda: header(balancer) is None, 0.7, "the template as it was")
     assert balancer.daemon.process is not None
     balancer.daemon.process.send_signal(signal.SIGHUP)
