@@ -290,7 +290,7 @@ def _state(service: str, server: Server, member: Member | Quarantined | None) ->
     """Return whether the member's tags or an operator have taken the server out."""
     is_whole_node = not isinstance(member, Member) or member.state is server.state
     if server.is_by_hand:
-        remedy = how_to_end(server.name)
+        remedy = how_to_end(server.name, "the manual state")
         return _fails("state", f"manually set to {server.state.value} in HAProxy", remedy=remedy, service=service)
     if server.state is not AdminState.READY and server_remedies.is_out_for_health(member, service):
         return _fails("state", server_remedies.UNHEALTHY, remedy=server_remedies.UNHEALTHY_REMEDY, service=service)

@@ -72,7 +72,7 @@ REASONS = {
     "unhealthy and drained": (report(record("web-1", state="drain", **UNHEALTHY)), "tagged state=drain"),
     "manual state": (
         report(WEB, view=MANUAL),
-        "manually set to maint in HAProxy: to end that, run `rosterd ready --local web-1`",
+        "manually set to maint in HAProxy: to end the manual state, run `rosterd ready --local web-1`",
     ),
     "weight": (report(record("web-1", weight="0")), "its weight is 0: raise its `weight` tag or services.weight"),
     "HAProxy": (replace(report(WEB), running=None, proxy_error="no socket"), "no socket: start HAProxy, or check"),

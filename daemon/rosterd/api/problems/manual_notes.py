@@ -25,8 +25,8 @@ def note_text(row: schema.ManualNote) -> str:
     return f"{fact}, and applies again if it returns as {member} at {row['address']}"
 
 
-def how_to_end(server: str) -> str:
-    return f"to end that, run `{advice.rosterd('ready', '--local', machine_in(server))}`"
+def how_to_end(server: str, state: str = "that") -> str:
+    return f"to end {state}, run `{advice.rosterd('ready', '--local', machine_in(server))}`"
 
 
 def joint_notes(rows: Iterable[schema.ManualNote]) -> Iterator[schema.ManualNote]:
