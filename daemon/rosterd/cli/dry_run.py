@@ -107,7 +107,7 @@ if TYPE_CHECKING:
     from rosterd.api.schema import DryRun
 
 _NO_STATUS: Final = cast("schema.Status", {})
-"""The status without a daemon, so its fields are read with `get`."""
+"""The status without a daemon. Fields are read with `get`, since an upgrade runs `check` beside a daemon of any age."""
 
 
 def _warn_of_old_name(name: OldName) -> None:
@@ -314,11 +314,11 @@ def _refuse_harm(revision: ConfigRevision, table: Table, status: schema.Status) 
 
 def _applied_service(row: schema.Service) -> ServiceSettings | None:
     """Return as much of a service as decides about its members' servers; None if it has only static ones."""
-    routing = row["routing"]
-    if routing is None or not routing["match"]:
+    routing: Mapping[str, Any] = row.get("routing") or {}  # an older daemon lacks some keys
+    if "port" not in routing or not routing["match"]:
         return None
     keys: dict[str, Any] = {"name": row["name"], "match": routing["match"], "port": routing["port"]}
-    if row["source"] != "declared":
+    if row.get("source") != "declared":
         return ServiceSettings(**keys)
     pairs = product(routing["hosts"] or [""], routing["paths"] or [""])
     return DeclaredService(**keys, block=0, routes=tuple(Route(host, path.rstrip("/")) for host, path in pairs))
