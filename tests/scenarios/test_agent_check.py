@@ -149,3 +149,22 @@ def test_server_with_an_agent_check_leaves_and_comes_back(checked: Checked) -> N
     balancer.until(lambda: stat_of(balancer, web)["weight"] == "50", "the weight that the agent names")
     assert balancer.daemon.server(web.name)["manual_state"] is None
     assert balancer.daemon.status()["reloads"] == 0
+
+
+def test_maintenance_by_the_agent_just_before_a_leave_is_not_manual(tmp_path) -> None:
+    """No poll comes between the two. As a manual state, it would keep the machine out after its return."""
+    settings = {"proxy": {"observe_interval_s": 600}, "policy": {"stable_addresses": True}}
+    with running_agent() as agent, Balancer(tmp_path, settings) as balancer:
+        mark = "    default-server check inter "
+        balancer.edit_template(SHIPPED_SOURCE.replace(mark, AGENT_LINE.format(*agent.server_address) + mark))
+        balancer.start()
+        web = balancer.add_web()
+        balancer.wait_served(web, balancer.add_web())
+        balancer.until(lambda: stat_of(balancer, web)["weight"] == "50", "the agent's weight")
+        balancer.wait_converged()
+        agent.answer = b"maint\n"
+        balancer.until(lambda: stat_of(balancer, web)["status"] == "MAINT", "the agent's maintenance")
+        web.agent.leave()
+        states_set = partial(balancer.daemon.events, "server.manual_state_set")
+        balancer.until(lambda: states_set() or web.name not in balancer.running().backends["nodes"], "the removal")
+        assert states_set() == []

@@ -29,7 +29,18 @@ from typing import NamedTuple
 
 from rosterd.config.rollout import EditRollout
 from rosterd.members.table import Table
-from rosterd.model import Action, AdminState, Running, Server, ServerKey, SetState, SetWeight, Status, member_of
+from rosterd.model import (
+    Action,
+    AdminState,
+    DisableAgent,
+    Running,
+    Server,
+    ServerKey,
+    SetState,
+    SetWeight,
+    Status,
+    member_of,
+)
 from rosterd.reconcile.journal.decision_events import log_away
 from rosterd.reconcile.journal.journal import Journal
 from rosterd.reconcile.manual.away import AwayLine, AwayServers
@@ -143,12 +154,13 @@ class ManualStates:
         """Store a `disable server` that came between the last poll and the first step of that server's removal.
 
         A script may well stop the agent within a second of it. With weight 0, that maintenance looks like our own.
+        A server whose agent check was on until then has its maintenance from that.
         """
         if not self._settings.policy.stable_addresses:
             return
-        set_by_us = {(each.service, each.name) for each in done if isinstance(each, SetState)}
+        explained = {(each.service, each.name) for each in done if isinstance(each, SetState | DisableAgent)}
         for key in ((each.service, each.name) for each in done if isinstance(each, SetWeight)):
-            if key in set_by_us or key not in self._leaving():
+            if key in explained or key not in self._leaving():
                 continue
             if _state_in(before, key) is AdminState.READY and _state_in(after, key) is AdminState.MAINT:
                 self._stored.add(key, AdminState.MAINT, self._membership.table)
