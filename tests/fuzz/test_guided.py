@@ -21,7 +21,7 @@ LONGEST_INPUT = 8192
 TREE = Path(__file__).parents[2]
 
 
-@pytest.mark.skipif(find_spec("atheris") is None, reason="needs atheris, which exists for x86_64")
+@pytest.mark.skipif(find_spec("atheris") is None, reason="needs atheris, which exists for x86_64, up to Python 3.14")
 @pytest.mark.parametrize("name", TARGETS)
 def test_target_accepts_any_bytes(name: str, tmp_path: Path) -> None:
     """The fuzzer starts with recorded answers of real programs, and is guided by code coverage."""

@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from os.path import commonprefix
+from itertools import takewhile
+from operator import eq
 
 _REST_OF_WORD = re.compile(r"[A-Za-z0-9]*")
 
@@ -18,11 +19,15 @@ def shortened(names: Iterable[str], width: int) -> Mapping[str, str]:
     ordered = sorted(set(names))
     short = {}
     for before, name, after in zip(["", *ordered], ordered, [*ordered[1:], ""], strict=False):
-        shared = max(len(commonprefix([name, other])) for other in (before, after))  # noqa: RUF071  not paths
+        shared = max(_shared_length(name, before), _shared_length(name, after))
         word = _REST_OF_WORD.match(name, shared)
         short[name] = _cut(name, word.end() if word else shared, width)
     uses = Counter(short.values())
     return {name: text if uses[text] == 1 else name for name, text in short.items()}
+
+
+def _shared_length(one: str, other: str) -> int:
+    return sum(takewhile(bool, map(eq, one, other)))
 
 
 def _cut(name: str, needed: int, width: int) -> str:

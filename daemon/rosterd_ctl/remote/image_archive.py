@@ -41,7 +41,8 @@ def _oci_index(archive: tarfile.TarFile, manifest: Document) -> dict[str, bytes]
         layers.append({"mediaType": f"{_OCI}.layer.v1.tar", "digest": digest, "size": _file(archive, name).size})
     head = {"schemaVersion": 2, "mediaType": f"{_OCI}.manifest.v1+json"}
     image = json.dumps(head | {"config": _descriptor("config", config), "layers": layers}).encode()
-    named = _descriptor("manifest", image) | {"annotations": {"io.containerd.image.name": manifest["RepoTags"][0]}}
+    named = _descriptor("manifest", image)
+    named["annotations"] = {"io.containerd.image.name": manifest["RepoTags"][0]}
     return {
         f"blobs/{named['digest'].replace(':', '/')}": image,
         "index.json": json.dumps({"schemaVersion": 2, "manifests": [named]}).encode(),

@@ -11,6 +11,7 @@ from pydantic import ValidationError
 from rosterd.settings import ServiceSettings
 from rosterd_node.agent_settings import read_settings
 from rosterd_node.shared.declaration import OPTIONS, TAGS, Declaration, DeclarationError, parse
+from rosterd_node.shared.route_syntax import unresolvable
 from rosterd_node.shared.tags import LISTS
 
 PIECES = st.sampled_from(
@@ -128,4 +129,5 @@ def test_tags_and_settings_accept_the_same_routes(key, text):
         by_tag = getattr(parse({"role": "a", key: text.lower()}), key)
     with contextlib.suppress(ValidationError):
         by_setting = getattr(ServiceSettings(name="a", **{key: [text.lower()]}), key)
-    assert by_tag == by_setting
+    only_warns = key == "hosts" and bool(unresolvable(text))  # settings that a release has accepted must still open
+    assert by_tag == (None if only_warns else by_setting)

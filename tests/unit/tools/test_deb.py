@@ -14,7 +14,8 @@ def write(path: Path, text: str) -> None:
 
 
 def test_package_is_built_for_each_python_in_the_metadata() -> None:
-    assert supported_pythons((TREE / "setup.cfg").read_text(encoding="utf-8")) == ["3.11", "3.12", "3.13", "3.14"]
+    pythons = supported_pythons((TREE / "setup.cfg").read_text(encoding="utf-8"))
+    assert pythons == ["3.11", "3.12", "3.13", "3.14", "3.15"]
 
 
 def test_wheels_for_two_pythons_are_merged(tmp_path: Path) -> None:

@@ -59,8 +59,9 @@ def _provider_class(name: str) -> type[Provider]:
         raise HookFailed("needs dns-lexicon: install rosterd[dns], or run: pipx inject rosterd dns-lexicon") from None
     providers = discovery.find_providers()
     if name not in providers:
-        raise HookFailed(f"is unknown: write one of {', '.join(each for each in providers if providers[each])}")
-    if not providers[name]:
+        usable = (each for each in providers if not discovery.find_missing_extras(each))
+        raise HookFailed(f"is unknown: write one of {', '.join(usable)}")
+    if discovery.find_missing_extras(name):
         raise HookFailed(f"needs further packages: install dns-lexicon[{name}], or use acme.dns_hook")
     found: type[Provider] = discovery.load_provider_module(name).Provider
     return found

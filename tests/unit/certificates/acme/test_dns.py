@@ -114,6 +114,7 @@ def test_refused_record_has_a_remedy_until_the_next_attempt_runs():
     [
         ("cloudflare", TOKEN, "", None),
         ("cloudfare", TOKEN, "", "cloudflare"),
+        ("route53", TOKEN, "", "dns-lexicon[route53]"),
         ("cloudflare", TOKEN, 'zoneid = "1"', "zone_id"),
         ("cloudflare", TOKEN, f"auth_username = {TOKEN}", "dns_options_file"),
         ("cloudflare", " \n", "", "dns_token_file"),
