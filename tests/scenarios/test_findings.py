@@ -37,7 +37,7 @@ OF_SETTINGS = {
 OF_MACHINE = {"port-taken", "port-shared", "stale-mount"}
 STICKING = "stick-table type ip size 1k", "stick on src"
 WITHOUT_OUR_PEERS = "unix-bind prefix /var/lib/haproxy"
-IN_OTHER_FILES = {"closed-check-port", "missing-secret"}
+IN_OTHER_FILES = {"closed-check-port", "missing-secret", "open-peers"}
 ERRORS = {
     "invalid-settings": (3, "proxy.retries", {"proxy": {"retries": -1}}),
     "invalid-template": (4, ".j2:2", {"template": "global\n{{ nothing }}\n"}),
