@@ -11,7 +11,10 @@ from testbed.containers.programs import one_worker_at_a_time
 from testbed.releases import Release
 
 BUILD = """
+import platform
 from compose.containers import images
+# An early release builds the web app's stage too, and fetches no wheels for it.
+images._fetch_wheels(["webapp.lock"], platform.machine(), print)
 images.IMAGES = {"balancer": "released-balancer", "registrar": "released-registrar"}
 images.make_images(images.Engine.find("rosterd-images"), print, list(images.IMAGES))
 """
