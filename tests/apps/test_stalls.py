@@ -33,7 +33,11 @@ def test_hung_server_loses_its_traffic_and_gets_it_back(cluster, report, servers
 
 
 def test_short_restart_of_the_only_server_loses_no_request(cluster, report):
-    """A request that is on the server at the moment of its end may be lost."""
+    """A request that is on the server at the moment of its end may be lost.
+
+    A later one fails only if the machine stalls one of HAProxy's threads just then. Another thread borrows its idle
+    connections, not knowing that they are closed, and spends the request's retry on them.
+    """
     [server], closed = cluster.join(NODE), []
 
     def restart():
