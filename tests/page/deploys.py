@@ -44,6 +44,15 @@ class Log(list[Json]):
             self._server(f"{trace}b", f"{service}/{node}-c0ffee", "removed", "del server {}")
         return self
 
+    def lose(self, node, loss="member.failed"):
+        """A member fails, and its server is removed after a short hold."""
+        name = f"{node}-c0ffee"
+        self.add(loss, level="warning", member=name, node=node)
+        self.add("server.kept", level="warning", service="app", server=name)
+        self.pause(20).add("server.released", service="app", server=name)
+        self._server(f"ab12.{len(self)}", f"app/{name}", "removed", "del server {}")
+        return self
+
     def _member(self, verb: str, node: str, detail: str) -> str:
         trace = f"ab12.{len(self)}"
         self.add(f"member.{verb}", trace=trace, member=f"{node}-c0ffee", node=node, detail=detail)

@@ -27,6 +27,7 @@ _MOVES: Final = {
 }
 _STATE_TAG: Final = re.compile(r"tag state(?:\.\S+)? (?:removed \(was \w+\)|\w+ to (\w+))")
 _SERVER: Final = re.compile(r"([^\s/]+)/(\S+) ")
+_LOSSES: Final = frozenset({"member.failed", "member.unseen"})
 _ACTS: Final = frozenset({"drain", "maint", "ready"})
 
 
@@ -72,7 +73,7 @@ def deploys_in(candidates: Iterable[Json], events: Sequence[Json]) -> Sequence[S
     services = _services_by_name(events)
     found = list[Series]()
     current: dict[str, Series] = {}
-    for event in candidates:
+    for event in _without_lost_members(candidates, events):
         if event.get("event") == "daemon.ready":  # the members before it were there already
             current.clear()
         if not (of := next((services[name] for name in _names(event) if name in services), "")):
@@ -85,6 +86,20 @@ def deploys_in(candidates: Iterable[Json], events: Sequence[Json]) -> Sequence[S
         if "server" not in event or any(event["server"] in each for each in current[of].moves.values()):
             current[of].add(event)
     return [each for each in found if len(each.steps) >= MIN_STEPS]
+
+
+def _without_lost_members(candidates: Iterable[Json], events: Sequence[Json]) -> Iterator[Json]:
+    """Yield the candidates but those about a member that stays lost, or its removal would read as part of its join."""
+    candidate_ids = set(map(id, candidates))
+    lost = set[str]()
+    for event in events:
+        if _move(event):
+            lost.discard(event["member"])
+        if id(event) not in candidate_ids:
+            if event.get("event") in _LOSSES:
+                lost.add(event["member"])
+        elif lost.isdisjoint(_names(event)):
+            yield event
 
 
 def _move(event: Json) -> str:

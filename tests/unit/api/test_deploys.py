@@ -79,3 +79,21 @@ def test_other_changes_during_a_deploy_keep_their_lines() -> None:
     log = Log().join(NEW).add("server.up", service="app", server="other")
     log.add("member.updated", member="app-4-c0ffee", node="app-4", detail="tag weight set to 5").leave(OLD)
     assert texts(log) == ["app: 3 servers replaced", "app-4 changed: tag weight set to 5", "app/other came up"]
+
+
+@pytest.mark.parametrize("loss", ["member.failed", "member.unseen"])
+def test_removal_of_a_lost_member_is_no_step_of_its_join(loss):
+    log = Log().join(NEW).lose("app-4", loss)
+    assert texts(log)[0] == "app/app-4-c0ffee removed"
+    (deploy,) = (each for each in changes(log, MANY) if each.steps)
+    assert [step.text for step in deploy.steps] == [f"{node} joined" for node in NEW]
+
+
+def test_lost_member_that_leaves_after_all_is_part_of_the_deploy():
+    log = Log().join(NEW).lose("app-4").add("member.left", member="app-4-c0ffee", node="app-4")
+    assert texts(log) == ["app: 3 servers joined, 1 left", "app-4 stopped responding to gossip"]
+
+
+def test_lost_member_that_joins_anew_is_part_of_the_next_deploy():
+    log = Log().lose("app-4").pause(600).join(NEW).add("server.up", service="app", server="app-4-c0ffee")
+    assert texts(log)[0] == "app: 3 servers joined"
