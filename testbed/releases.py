@@ -58,6 +58,7 @@ def install(commit: str, directory: Path) -> Release:
     # With the modes of a checkout, its images share the build cache of today's.
     output_of("git", "-C", TREE, "-c", "tar.umask=user", "archive", "--output", directory / "tree.tar", commit)
     output_of("tar", "-xf", directory / "tree.tar", "-C", tree, "--exclude=tests")
+    _port_to_python_3_14(tree)
     (directory / "share" / "rosterd").symlink_to(tree / "haproxy")
     lock = (tree / "requirements" / "balancer.lock").read_text(encoding="utf-8")
     present = {(re.sub("[-_.]+", "-", each.name.lower()), each.version) for each in importlib.metadata.distributions()}
@@ -74,6 +75,13 @@ def install(commit: str, directory: Path) -> Release:
     )
     program.chmod(0o755)
     return installed_in(directory)
+
+
+def _port_to_python_3_14(tree):
+    """Rename an attribute of a thread in rosterctl 0.7.0 and 0.8.0, since `Thread` now has one of that name."""
+    for file in tree.glob("daemon/rosterd_ctl/apply/switch.py"):
+        source = file.read_text(encoding="utf-8")
+        file.write_text(re.sub(r"self\._context\b", "self._apply_context", source), encoding="utf-8")
 
 
 def installed_in(directory: Path) -> Release:
