@@ -179,6 +179,32 @@ def test_list_that_needs_a_reload_is_loaded_once_a_minute_or_on_request(site):
         site.wait_blocked(OLD)
 
 
+def test_list_that_needs_a_reload_gets_it_although_it_never_stops_changing(site):
+    site.serve()
+    with rewriting(site.list, every_s=0.6, first_line=host_name):
+        site.until(lambda: site.blocks(NEW), "the new list", 45)
+        assert site.blocks(OLD)
+
+
+def test_list_that_no_longer_needs_a_reload_goes_in_without_one(site):
+    site.serve()
+    worker = site.worker
+    site.list.write_text(f"{NEW}\n10.0.0.1x\n")
+    site.daemon.wait_event("file.rejected")
+    site.list.write_text(f"{NEW}\n")
+    site.wait_blocked(NEW)
+    assert site.worker == worker
+
+    replace(site.list, f"{THIRD}\n{host_name(1)}\n")
+    site.wait_blocked(THIRD)
+    worker = site.worker
+    replace(site.list, f"{THIRD}\n{host_name(1)}\n{host_name(2)}\n")
+    site.changed_file("minute")
+    replace(site.list, f"{THIRD}\n{host_name(1)}\n{OLD}\n")
+    site.wait_blocked(OLD)
+    assert site.worker == worker
+
+
 def test_first_half_of_a_list_that_is_written_in_two_steps_does_not_apply(site):
     site.serve()
     site.list.write_text(f"{NEW}\n")

@@ -138,9 +138,9 @@ class FileReloads:
 
     @property
     def _to_reload(self) -> list[str]:
-        """The changed files that only a reload can load."""
-        pending = self._lists.pending
-        return [name for name in self._tracker.loadable if name not in pending]
+        """The changed files that wait for a reload."""
+        expected = self._lists.expected
+        return [name for name in self._tracker.loadable if name not in expected]
 
     @property
     def _reload_at(self) -> float | None:

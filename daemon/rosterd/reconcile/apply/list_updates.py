@@ -47,6 +47,8 @@ class _List:
     writer: Debounce = field(default_factory=lambda: Debounce(WRITER_PAUSE))
     declined: tuple[int, str] | None = None
     """The worker, and the digest of a content that it cannot get from here."""
+    unfit_for: int | None = None
+    """The worker that lacks the list because its last content was valid as far as known, but needed a reload."""
     held: str = ""
     """The digest of a content that has named a missing backend while an edit was rejected."""
     current_at: float = -math.inf
@@ -105,12 +107,22 @@ class ListUpdates:
         known.seen = version
         if known.writer.due_at is not None and name not in self._tracker.changed:
             known.writer.cancel()
+        if name not in self._tracker.changed or name in self._tracker.rejections:
+            known.unfit_for = None
         return known
 
     @property
     def pending(self) -> list[str]:
         """The changed lists that need no reload, as far as is known."""
         return [name for name in self._tracker.loadable if self._step(name)]
+
+    @property
+    def expected(self) -> list[str]:
+        """The pending lists for which no reload is planned.
+
+        Once a content has needed a reload, newer ones do not put that off: they may come without end.
+        """
+        return [name for name in self.pending if self._lists[name].unfit_for != self._worker]
 
     @property
     def held(self) -> list[str]:
@@ -189,6 +201,7 @@ class ListUpdates:
                 edit = await self._edit_for(session, name, step)
                 await checking
                 await edit.prepare()
+                self._note_unfit(name, None)
                 await self._outlast_reread()
                 is_made = await self._make(edit, name, step)
         except ConfigRefused:
@@ -197,6 +210,7 @@ class ListUpdates:
             if self._is_open(name, step):  # otherwise a reload has ended the worker
                 log.info("list.needs_reload", file=name, reason=str(error))
             self._decline(name, step)
+            self._note_unfit(name, step.pid)
             return
         if is_made and name in self._lists:
             self._lists[name].current_at = began_at
@@ -239,6 +253,10 @@ class ListUpdates:
     def _hold(self, name: str, step: _Step) -> None:
         if name in self._lists:
             self._lists[name].held = step.new
+
+    def _note_unfit(self, name: str, worker: int | None) -> None:
+        if name in self._lists:
+            self._lists[name].unfit_for = worker
 
     def _decline(self, name: str, step: _Step) -> None:
         if name in self._lists:
