@@ -460,24 +460,26 @@ def test_add_acl_works_after_appends_and_with_a_copy(site):
     ban(THIRD)
 
 
-def revocation_list(issuer, *, revokes_itself):
+def revocation_list(issuer, *revoked):
     certificate = x509.load_pem_x509_certificate(issuer.certificate.read_bytes())
     yesterday = datetime.now(UTC) - timedelta(days=1)
     builder = x509.CertificateRevocationListBuilder().issuer_name(certificate.subject)
     builder = builder.last_update(yesterday).next_update(yesterday + timedelta(days=3))
-    if revokes_itself:
-        entry = x509.RevokedCertificateBuilder().serial_number(certificate.serial_number).revocation_date(yesterday)
+    for each in revoked:
+        serial_number = x509.load_pem_x509_certificate(each.certificate.read_bytes()).serial_number
+        entry = x509.RevokedCertificateBuilder().serial_number(serial_number).revocation_date(yesterday)
         builder = builder.add_revoked_certificate(entry.build())
     key = serialization.load_pem_private_key(issuer.key.read_bytes(), None)
     return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode()
 
 
 def test_revocation_list_in_a_crt_list_is_followed(site):
-    server, client = (Certificate.make(site.lists, name, site.address) for name in ("site", "client"))
+    server, ca = (Certificate.make(site.lists, name, site.address) for name in ("site", "ca"))
+    client = Certificate.make(site.lists, "client", site.address, issuer=ca)
     bundle, crt_list, revoked = site.directory / "site.pem", site.directory / "crt.lst", site.lists / "revoked.pem"
     bundle.write_text(server.bundle)
-    revoked.write_text(revocation_list(client, revokes_itself=False))
-    crt_list.write_text(f"{bundle} [ca-file client.crt verify required crl-file revoked.pem] site\n")
+    revoked.write_text(revocation_list(ca))
+    crt_list.write_text(f"{bundle} [ca-file ca.crt verify required crl-file revoked.pem] site\n")
     site.set_template(f"    ca-base {site.lists}", f"    bind {site.address}:{TLS_PORT} ssl crt-list {crt_list}")
     site.serve()
     context = server.client_context()
@@ -487,7 +489,7 @@ def test_revocation_list_in_a_crt_list_is_followed(site):
     with revoked.open("w") as file:
         site.changed_file("writer")
         assert site.daemon.command("reload", "--timeout", "3").returncode == 1
-        file.write(revocation_list(client, revokes_itself=True))
+        file.write(revocation_list(ca, client))
     site.until(lambda: not site.serves_tls(context), "the client to be refused")
 
 

@@ -1,4 +1,4 @@
-"""Certificates for tests, made by `openssl`: each is self-signed, so a client that trusts one trusts no other."""
+"""Certificates for tests, made by `openssl`: self-signed by default, so a client that trusts one trusts no other."""
 
 from __future__ import annotations
 
@@ -18,14 +18,15 @@ class Certificate:
     key: Path
 
     @classmethod
-    def make(cls, directory: Path, name: str, address: str) -> Certificate:
+    def make(cls, directory: Path, name: str, address: str, issuer: Certificate | None = None) -> Certificate:
         """Make a certificate for a name and an address; its files have this name."""
         made = cls(directory / f"{name}.crt", directory / f"{name}.key")
+        signed_by = ("-CA", str(issuer.certificate), "-CAkey", str(issuer.key)) if issuer else ()
         subprocess.run(
             [
                 *("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"),
                 *("-days", "2", "-subj", f"/CN={name}", "-addext", f"subjectAltName=DNS:{name},IP:{address}"),
-                *("-keyout", str(made.key), "-out", str(made.certificate)),
+                *("-keyout", str(made.key), "-out", str(made.certificate), *signed_by),
             ],
             check=True,
             capture_output=True,
