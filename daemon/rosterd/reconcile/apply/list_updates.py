@@ -48,7 +48,7 @@ class _List:
     declined: tuple[int, str] | None = None
     """The worker, and the digest of a content that it cannot get from here."""
     unfit_for: int | None = None
-    """The worker that lacks the list because its last content was valid as far as known, but needed a reload."""
+    """The worker that needs a reload for the content that was tried last. A rejected content does not count."""
     held: str = ""
     """The digest of a content that has named a missing backend while an edit was rejected."""
     current_at: float = -math.inf
