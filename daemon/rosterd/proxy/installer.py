@@ -32,8 +32,8 @@ from rosterd.proxy.config_file import ConfigFile, OverwrittenEdit
 from rosterd.proxy.config_text.server_definitions import server_definitions
 from rosterd.proxy.config_text.state_file import late_names_in
 from rosterd.proxy.failure_text import failure_for_log
-from rosterd.proxy.kept_servers import LastState
-from rosterd.proxy.kept_state import KeptState
+from rosterd.proxy.kept.servers import LastState
+from rosterd.proxy.kept.state import KeptState
 from rosterd.proxy.referenced_files.references import Reference
 from rosterd.proxy.referenced_files.store import Store
 from rosterd.proxy.referenced_files.tracker import FileTracker

@@ -1,7 +1,7 @@
 """`python -m rosterd.proxy.takeover FILE OFFER`: prepares the start of a HAProxy that replaces another container's.
 
 `rosterd_node/haproxy.sh` runs it with the environment of the new HAProxy. The old container, which may be of any
-release, has written all of its servers' state beside FILE. This program replaces that by what a reload would carry.
+release, has written all of its servers' state beside FILE. This program replaces that by what a reload would keep.
 It asks the old HAProxy itself, since the socket OFFER relays any command. Names that DNS does not answer in time
 are left to the next daemon.
 
@@ -17,12 +17,12 @@ from pathlib import Path
 
 from rosterd.errors import ProxyError
 from rosterd.proxy.config_file import ConfigFile
-from rosterd.proxy.config_text.carried_state import carried_state
 from rosterd.proxy.config_text.environment import at_start
 from rosterd.proxy.config_text.server_definitions import Configuration
 from rosterd.proxy.config_text.state_file import content_of, reads_server_state, with_zero_warning_in_checks
-from rosterd.proxy.name_lookups import NameLookups
-from rosterd.proxy.old_process import read_environment, read_old_process, resolve_names
+from rosterd.proxy.kept.name_lookups import NameLookups
+from rosterd.proxy.kept.old_process import read_environment, read_old_process, resolve_names
+from rosterd.proxy.kept.server_rows import kept_rows
 from rosterd.proxy.socket import HAProxySocket
 from rosterd.system.event_loop import EventLoop
 
@@ -39,10 +39,10 @@ async def prepare(file: ConfigFile, offer: HAProxySocket) -> None:
     old = Configuration(text, await read_environment(ask, text))
     new = Configuration(text, at_start(text, os.environ))
     resolved = await resolve_names(new, lookups)
-    # The next daemon learns the members' manual states from HAProxy, so they are carried like all others.
-    carried = carried_state(await read_old_process(ask, old), new, (), resolved)
+    # The next daemon learns the members' manual states from HAProxy, so they are kept like all others.
+    kept = kept_rows(await read_old_process(ask, old), new, (), resolved)
     late_names = {*lookups.unanswered, *lookups.unused}
-    file.write_server_state(content_of(carried.rows.values(), late_names))
+    file.write_server_state(content_of(kept.rows.values(), late_names))
     file.write(with_zero_warning_in_checks(text))  # for a file of 0.9.0 or earlier
 
 

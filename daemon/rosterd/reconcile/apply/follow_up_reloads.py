@@ -13,10 +13,10 @@ from typing import Final
 
 from rosterd.errors import ProxyError
 from rosterd.model import Reason, ReasonKind, Reload, Running, ServerKey
-from rosterd.proxy.config_text.carried_state import AddressChange, Answer
 from rosterd.proxy.config_text.state_file import reads_server_state
-from rosterd.proxy.name_lookups import NameLookups
-from rosterd.proxy.old_process import read_address_changes
+from rosterd.proxy.kept.name_lookups import NameLookups
+from rosterd.proxy.kept.old_process import read_address_changes
+from rosterd.proxy.kept.server_rows import AddressChange, Answer
 from rosterd.proxy.reload import Master
 from rosterd.reconcile.apply.worker_limit import WorkerLimit
 from rosterd.reconcile.config_on_disk import ConfigOnDisk

@@ -3,7 +3,6 @@ from __future__ import annotations
 import pytest
 
 from rosterd.errors import ProxyGarbled
-from rosterd.proxy.config_text.carried_state import OldProcess, carried_state
 from rosterd.proxy.config_text.lines import config_lines
 from rosterd.proxy.config_text.server_definitions import Configuration
 from rosterd.proxy.config_text.state_file import (
@@ -13,6 +12,7 @@ from rosterd.proxy.config_text.state_file import (
     with_server_state,
     with_zero_warning_in_checks,
 )
+from rosterd.proxy.kept.server_rows import OldProcess, kept_rows
 from tests.unit.proxy.config_text.shown_states import DOWN, answer
 
 ROW = "0 nodes 0 a - 0 0 0 0 9 1 2 0 6 0 0 0 - 80 -\n"
@@ -29,7 +29,7 @@ CHECKED = text("server a 192.0.2.1:80 check")
 def carried(servers_state, configuration):
     """Return what a reload carries for a member that has joined since the last file was written."""
     new = Configuration(configuration, {"NODE": "192.0.2.1", "PORT": "81"})
-    return carried_state(OldProcess(Configuration(""), servers_state), new, {("nodes", "a")}, {})
+    return kept_rows(OldProcess(Configuration(""), servers_state), new, {("nodes", "a")}, {})
 
 
 def known_down(servers_state, configuration):

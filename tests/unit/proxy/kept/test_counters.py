@@ -10,7 +10,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from rosterd.proxy.config_file import ConfigFile
-from rosterd.proxy.kept_counters import kept_counters
+from rosterd.proxy.kept.counters import kept_counters
 from rosterd.proxy.reload import Master
 from rosterd.proxy.runtime_api.master import Processes, Worker
 from rosterd.proxy.socket import HAProxySocket

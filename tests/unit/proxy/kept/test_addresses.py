@@ -2,8 +2,8 @@
 
 import pytest
 
-from rosterd.proxy.config_text.moved_servers import moved_servers, with_moves
 from rosterd.proxy.config_text.server_definitions import Configuration
+from rosterd.proxy.kept.addresses import moves_to_keep, with_moves
 from tests.unit.proxy.config_text.shown_states import DOWN, answer
 
 LINE = "server a 192.0.2.1:80 check"
@@ -14,7 +14,7 @@ def loaded(old, new=None, *, heading="backend nodes", is_static=True, **columns)
     """Return the lines that HAProxy loads while its server is at 192.0.2.2:80, unless `columns` say otherwise."""
     before, after = (Configuration(f"{heading}\n{lines}\n", VARIABLES) for lines in (old, new or old))
     shown = DOWN | {"srv_op_state": "2", "srv_addr": "192.0.2.2"} | {f"srv_{key}": columns[key] for key in columns}
-    moves = moved_servers(answer(shown), before, after, after.servers.keys() if is_static else ())
+    moves = moves_to_keep(answer(shown), before, after, after.servers.keys() if is_static else ())
     return "\n".join(line.strip() for line in with_moves(after.text, VARIABLES, moves).splitlines()[1:])
 
 

@@ -2,14 +2,14 @@
 
 | what | how it reaches the new worker | `--from-files` | where |
 |---|---|---|---|
-| health, and the last addresses of host names | the server state file | keeps it | `kept_servers` |
-| manual states of static servers | the server state file | keeps them | `kept_servers` |
-| a static server's weight | the server state file | drops it | `kept_servers` |
-| a static server's address and port | the configuration file, for this reload alone | drops them | `kept_servers` |
-| what an edit of its line has ended | the same ways, if that edit is undone | drops it | `config_text/undone_edits` |
+| health, and the last addresses of host names | the server state file | keeps it | `servers` |
+| manual states of static servers | the server state file | keeps them | `servers` |
+| a static server's weight | the server state file | drops it | `servers` |
+| a static server's address and port | the configuration file, for this reload alone | drops them | `servers` |
+| what an edit of its line has ended | the same ways, if that edit is undone | drops it | `undone_edits` |
 | the tables of `stick` rules | HAProxy's `peers`, in neither step | keeps them | `config_text/kept_tables` |
 | the run-time entries of lists and maps | the runtime API, after the reload | drops them | `lists/run_time_entries` |
-| counters | `stats-file` | keeps them | `kept_counters` |
+| counters | `stats-file` | keeps them | `counters` |
 
 A member's state is in its line: see `reconcile/manual`. The replacement of a container has `takeover` instead.
 
@@ -25,11 +25,11 @@ from dataclasses import dataclass
 
 from rosterd.model import RunningServer, ServerKey
 from rosterd.proxy.config_file import ConfigFile
-from rosterd.proxy.config_text.undone_edits import EndedByEdits
-from rosterd.proxy.kept_counters import kept_counters
-from rosterd.proxy.kept_servers import LastState, ReloadContext, kept_servers
+from rosterd.proxy.kept.counters import kept_counters
+from rosterd.proxy.kept.name_lookups import NameLookups
+from rosterd.proxy.kept.servers import LastState, ReloadContext, kept_servers
+from rosterd.proxy.kept.undone_edits import EndedByEdits
 from rosterd.proxy.lists.run_time_entries import ReadEntries, RunTimeEntries
-from rosterd.proxy.name_lookups import NameLookups
 from rosterd.proxy.reload import Master, ReloadProof
 from rosterd.proxy.runtime_api.master import Processes
 

@@ -8,7 +8,7 @@ import pytest
 
 from rosterd.model import AdminState, RunningServer
 from rosterd.proxy.config_text.server_definitions import Configuration
-from rosterd.proxy.config_text.untried_rows import untried_rows
+from rosterd.proxy.kept.untried_rows import untried_rows
 
 OLD = "server old 192.0.2.1:80 check"
 ROW = "0 nodes 0 new - 3 0 0 0 0 1 0 0 6 0 0 0 - 80 -\n"

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from rosterd.proxy.config_text.carried_state import Answer, OldProcess, address_changes, carried_state, names_to_resolve
 from rosterd.proxy.config_text.environment import after_reload, at_start
 from rosterd.proxy.config_text.lines import without_sections
 from rosterd.proxy.config_text.server_definitions import Configuration
 from rosterd.proxy.config_text.state_rows import OpState
+from rosterd.proxy.kept.server_rows import Answer, OldProcess, address_changes, kept_rows, names_to_resolve
 from tests.unit.proxy.config_text.shown_states import DOWN, answer
 
 KEY = "app", "a"
@@ -25,7 +25,7 @@ def shown(**columns):
 def rows(old=TEXT, new=None, *, members=(), dns=None, variables=({}, {}), warm=None, beside=(), **columns):  # noqa: PLR0913
     process = OldProcess(Configuration(old, variables[0]), answer(shown(**columns), *beside))
     resolved = {"db.example": dns} if dns else {}
-    return list(carried_state(process, Configuration(new or old, variables[1]), members, resolved, warm).rows.values())
+    return list(kept_rows(process, Configuration(new or old, variables[1]), members, resolved, warm).rows.values())
 
 
 @pytest.mark.parametrize(

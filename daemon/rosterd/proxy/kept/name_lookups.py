@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 
-from rosterd.proxy.config_text.carried_state import Answer
+from rosterd.proxy.kept.server_rows import Answer
 from rosterd.system.resolver import addresses_of
 
 WAIT_S = 1.0

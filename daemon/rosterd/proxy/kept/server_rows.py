@@ -28,7 +28,6 @@ from typing import NamedTuple
 
 from rosterd.model import AdminState, RunningServer, ServerKey
 from rosterd.model.running import WAIT_SERVER
-from rosterd.proxy.config_text.edited_checks import gets_fresh_start
 from rosterd.proxy.config_text.server_definitions import (
     PORTS,
     Configuration,
@@ -49,7 +48,8 @@ from rosterd.proxy.config_text.state_rows import (
     OpState,
     StateRow,
 )
-from rosterd.proxy.config_text.untried_rows import untried_rows
+from rosterd.proxy.kept.edited_checks import gets_fresh_start
+from rosterd.proxy.kept.untried_rows import untried_rows
 from rosterd.proxy.runtime_api.servers_state import HealthRow, health_rows, parse_servers_state
 
 
@@ -66,7 +66,7 @@ class OldProcess:
     polled: Mapping[str, Mapping[str, RunningServer]] = field(default_factory=dict)
 
 
-class CarriedState(NamedTuple):
+class KeptRows(NamedTuple):
     """The rows of the state file, and how many servers they keep down. `backends` are the old worker's servers."""
 
     rows: Mapping[ServerKey, StateRow]
@@ -88,7 +88,7 @@ class AddressChange(NamedTuple):
 
 
 def names_to_resolve(new: Configuration) -> set[str]:
-    """Return the host names for which a carried address would replace HAProxy's own lookup."""
+    """Return the host names for which a kept address would replace HAProxy's own lookup."""
     return {
         each.endpoint.host_name
         for definitions in new.servers.values()
@@ -98,7 +98,7 @@ def names_to_resolve(new: Configuration) -> set[str]:
     }
 
 
-def carried_state(
+def kept_rows(
     old: OldProcess,
     new: Configuration,
     members: Container[ServerKey],
@@ -106,7 +106,7 @@ def carried_state(
     warm: Container[ServerKey] | None = None,
     *,
     keeping_weight: Container[ServerKey] = (),
-) -> CarriedState:
+) -> KeptRows:
     """Return what a process that starts from `new` gets. Raises `ProxyGarbled`.
 
     The daemon itself restores the manual states of `members`. `resolved` has those `names_to_resolve` that resolve now.
@@ -134,19 +134,19 @@ def carried_state(
         if row:
             rows[server.key] = row
     rows = {key: _with_tracked_health(row, rows, new) for key, row in rows.items()}
-    return CarriedState(rows, kept_down, backends)
+    return KeptRows(rows, kept_down, backends)
 
 
-def with_undone_states(carried: CarriedState, states: Collection[HealthRow], new: Configuration) -> CarriedState:
+def with_undone_states(kept: KeptRows, states: Collection[HealthRow], new: Configuration) -> KeptRows:
     """Add the weights and manual states that static servers had with their lines of `new`: see `undone_edits`."""
-    rows = dict(carried.rows)
+    rows = dict(kept.rows)
     for shown in states:
         line = common_definition(new.servers.get(shown.key, ()))
         if line and line.endpoint:
             server = _Server(shown, line, line.endpoint, new, new, backend_serves=False)
             if row := _with_weight(_with_manual_state(rows.get(shown.key), server, members=()), server):
                 rows[shown.key] = row
-    return carried._replace(rows=rows)
+    return kept._replace(rows=rows)
 
 
 def address_changes(
@@ -210,7 +210,7 @@ class _Server:
 def _staying_servers(
     old: OldProcess, new: Configuration, serving: Container[str] = (), also: Container[ServerKey] = ()
 ) -> Iterator[_Server]:
-    """Yield the servers that may have something to carry, and whose new line is certain."""
+    """Yield the servers that may have something to keep, and whose new line is certain."""
     for shown in health_rows(old.servers_state, also):
         lines = new.servers.get(shown.key, ())
         if len(lines) > 1 and is_unedited(shown.key, old.config, new) and old.config.conditions <= new.conditions:

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from rosterd.model import ServerKey
 from rosterd.proxy.config_text.server_definitions import Configuration, ServerDefinition
-from rosterd.proxy.config_text.untried_rows import can_be_untried
+from rosterd.proxy.kept.untried_rows import can_be_untried
 
 
 def gets_fresh_start(key: ServerKey, old: Configuration, new: Configuration, *, backend_serves: bool) -> bool:

@@ -2,9 +2,9 @@
 
 import pytest
 
-from rosterd.proxy.config_text.carried_state import OldProcess, carried_state
 from rosterd.proxy.config_text.server_definitions import Configuration
 from rosterd.proxy.config_text.state_rows import UNTRIED, OpState
+from rosterd.proxy.kept.server_rows import OldProcess, kept_rows
 from tests.unit.proxy.config_text.shown_states import DOWN, answer
 
 TEXT = """\
@@ -21,7 +21,7 @@ CORRECTED = TEXT.replace("/broken", "/health")
 def rows(old, new, op_state, beside=()):
     shown = DOWN | {"be_name": "app", "srv_op_state": str(op_state), "srvrecord": "-"}
     process = OldProcess(Configuration(old), answer(shown, *(shown | each for each in beside)))
-    return list(carried_state(process, Configuration(new), (), {}).rows.values())
+    return list(kept_rows(process, Configuration(new), (), {}).rows.values())
 
 
 def state_after(new, old=TEXT):

@@ -1,4 +1,4 @@
-"""Carries HAProxy's counters over a reload (`proxy.keep_counters`).
+"""Keeps HAProxy's counters over a reload (`proxy.keep_counters`).
 
 They go through `stats-file`, in which a new worker finds them by `guid`. HAProxy 3.3 has `shm-stats-file` for this, but
 with it 3.4.7 loses the totals of backends. The file is emptied after the reload, so that a later start reads nothing.

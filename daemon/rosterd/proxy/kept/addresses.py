@@ -33,7 +33,7 @@ class Move(NamedTuple):
 Moves: TypeAlias = Mapping[ServerKey, Move]
 
 
-def moved_servers(servers_state: str, old: Configuration, new: Configuration, static: Collection[ServerKey]) -> Moves:
+def moves_to_keep(servers_state: str, old: Configuration, new: Configuration, static: Collection[ServerKey]) -> Moves:
     """Return the `static` servers of a worker that has loaded `old`, and that are not where both texts put them."""
     moves = {}
     for shown in health_rows(servers_state, also=static):

@@ -10,9 +10,9 @@ from collections.abc import Collection, Container, Mapping
 from typing import Final, NamedTuple, TypeAlias
 
 from rosterd.model import ServerKey
-from rosterd.proxy.config_text.carried_state import has_own_state, is_unedited
-from rosterd.proxy.config_text.moved_servers import Move, Moves, moved_servers
 from rosterd.proxy.config_text.server_definitions import Configuration
+from rosterd.proxy.kept.addresses import Move, Moves, moves_to_keep
+from rosterd.proxy.kept.server_rows import has_own_state, is_unedited
 from rosterd.proxy.runtime_api.servers_state import HealthRow, health_rows
 
 UNDO_WITHIN_S: Final = 300.0
@@ -55,7 +55,7 @@ def undone_edits(  # noqa: PLR0913  keyword-only facts of the reload
     edited = {key for key in keys if not is_unedited(key, old, new)}
     if not edited:
         return Undone({}, (), recent)
-    moves = moved_servers(servers_state, old, old, edited)
+    moves = moves_to_keep(servers_state, old, old, edited)
     states = {row.key: row for row in health_rows(servers_state, edited) if row.key in edited and has_own_state(row)}
 
     undone = {key: each for key, each in recent.items() if key in edited and is_unedited(key, each.before, new)}

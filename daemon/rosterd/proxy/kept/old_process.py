@@ -1,4 +1,4 @@
-"""Asks a HAProxy worker, and DNS, for the facts from which `config_text/carried_state` decides."""
+"""Asks a HAProxy worker, and DNS, for the facts from which `server_rows` decides."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from types import MappingProxyType
 from typing import TypeAlias
 
 from rosterd.model import RunningServer, ServerKey
-from rosterd.proxy.config_text.carried_state import (
+from rosterd.proxy.config_text.environment import SHOW_ENV, Environment, depends_on_environment, parse_environment
+from rosterd.proxy.config_text.server_definitions import Configuration
+from rosterd.proxy.kept.name_lookups import NameLookups
+from rosterd.proxy.kept.server_rows import (
     AddressChange,
     Answer,
     OldProcess,
     address_changes,
     names_to_resolve,
 )
-from rosterd.proxy.config_text.environment import SHOW_ENV, Environment, depends_on_environment, parse_environment
-from rosterd.proxy.config_text.server_definitions import Configuration
-from rosterd.proxy.name_lookups import NameLookups
 from rosterd.proxy.runtime_api.servers_state import SHOW_SERVERS
 from rosterd.system.event_loop import in_thread
 

@@ -1,4 +1,4 @@
-"""Carries the state of servers over a reload. `config_text/carried_state` and `moved_servers` decide what that is.
+"""Keeps the state of servers over a reload. `server_rows` and `addresses` decide what that is.
 
 It goes through HAProxy's server state file, and for a moved server through the configuration file. Both are written
 just before the reload and put back right after it, so that a later start of HAProxy reads nothing stale.
@@ -18,14 +18,14 @@ from rosterd.errors import ConfigFileError, ProxyError
 from rosterd.model import RunningServer, ServerKey
 from rosterd.model.running import WAIT_SERVER
 from rosterd.proxy.config_file import ConfigFile
-from rosterd.proxy.config_text.carried_state import CarriedState, carried_state, with_undone_states
 from rosterd.proxy.config_text.environment import after_reload
-from rosterd.proxy.config_text.moved_servers import Moves, moved_servers, with_moves
 from rosterd.proxy.config_text.server_definitions import Configuration
 from rosterd.proxy.config_text.state_file import NO_HEALTH, content_of, reads_server_state
-from rosterd.proxy.config_text.undone_edits import EndedByEdits, Undone, undone_edits
-from rosterd.proxy.name_lookups import NameLookups
-from rosterd.proxy.old_process import Ask, read_environment, read_old_process, resolve_names
+from rosterd.proxy.kept.addresses import Moves, moves_to_keep, with_moves
+from rosterd.proxy.kept.name_lookups import NameLookups
+from rosterd.proxy.kept.old_process import Ask, read_environment, read_old_process, resolve_names
+from rosterd.proxy.kept.server_rows import KeptRows, kept_rows, with_undone_states
+from rosterd.proxy.kept.undone_edits import EndedByEdits, Undone, undone_edits
 from rosterd.proxy.referenced_files.references import without_copies
 from rosterd.proxy.reload import Master
 from rosterd.proxy.runtime_api.master import Processes
@@ -67,10 +67,10 @@ class ReloadContext:
     now: float
 
 
-class _Carried(NamedTuple):
+class _Handover(NamedTuple):
     """The rows for the state file, and the text to load, which has the `moves`."""
 
-    state: CarriedState
+    state: KeptRows
     moves: Moves
     text: str
     ended: EndedByEdits
@@ -85,31 +85,31 @@ async def kept_servers(
     `processes` are HAProxy's processes before the reload. Raises `ConfigFileError` if a move cannot be kept.
     """
     is_read = reads_server_state(text, str(file.server_state))
-    carried = None
+    handover = None
     backends = None
     try:
         if processes.workers and is_read:
-            carried = await _read_carried(partial(master.ask_worker, processes.workers[0]), file, text, context)
+            handover = await _read_handover(partial(master.ask_worker, processes.workers[0]), file, text, context)
         elif processes.workers:
             servers_state = await master.servers_state(processes.workers[0])
             backends = await in_thread(servers_state.count("\n"), partial(parse_servers_state, servers_state))
     except ProxyError as error:
         _log_loss(error)
-    if carried is None:
+    if handover is None:
         if is_read:
             _write(file, NO_HEALTH)
         yield LastState(backends, 0)
         return
-    rows, kept_down, backends = carried.state
-    async with _moves_in_file(file, text, carried):
+    rows, kept_down, backends = handover.state
+    async with _moves_in_file(file, text, handover):
         try:
             is_written = _write(file, content_of(rows.values()))
-            yield LastState(backends, kept_down if is_written else 0, carried.ended)
+            yield LastState(backends, kept_down if is_written else 0, handover.ended)
         finally:
             _write(file, NO_HEALTH)
 
 
-async def _read_carried(ask: Ask, file: ConfigFile, text: str, context: ReloadContext) -> _Carried:
+async def _read_handover(ask: Ask, file: ConfigFile, text: str, context: ReloadContext) -> _Handover:
     running_text = without_copies(context.running_text)
     new_text = without_copies(text)
     old = Configuration(running_text, await read_environment(ask, running_text, new_text))
@@ -119,7 +119,7 @@ async def _read_carried(ask: Ask, file: ConfigFile, text: str, context: ReloadCo
     work = max(new_text.count("\n"), process.servers_state.count("\n"))
 
     static = frozenset() if context.from_files else await in_thread(work, partial(_static, new, context.members))
-    moves = await in_thread(work, partial(moved_servers, process.servers_state, old, new, static)) if static else {}
+    moves = await in_thread(work, partial(moves_to_keep, process.servers_state, old, new, static)) if static else {}
     undone = Undone({}, (), {} if context.from_files else context.ended)
     if context.is_edit and not context.from_files:
         judge = partial(undone_edits, context.ended, process.servers_state, old, new, members=context.members)
@@ -133,9 +133,9 @@ async def _read_carried(ask: Ask, file: ConfigFile, text: str, context: ReloadCo
         new = Configuration(without_copies(text), new.environment)
         process = replace(process, config=Configuration(moved_old, old.environment))
 
-    decide = partial(carried_state, process, new, context.members, resolved, context.warm, keeping_weight=static)
+    decide = partial(kept_rows, process, new, context.members, resolved, context.warm, keeping_weight=static)
     state = with_undone_states(await in_thread(work, decide), undone.states, new)
-    return _Carried(state, all_moves, text, undone.ended)
+    return _Handover(state, all_moves, text, undone.ended)
 
 
 def _static(config: Configuration, members: Container[ServerKey]) -> frozenset[ServerKey]:
@@ -153,14 +153,14 @@ async def _has_loaded(ask: Ask, file: ConfigFile, text: str) -> bool:
 
 
 @asynccontextmanager
-async def _moves_in_file(file: ConfigFile, text: str, carried: _Carried) -> AsyncIterator[None]:
-    if not carried.moves:
+async def _moves_in_file(file: ConfigFile, text: str, handover: _Handover) -> AsyncIterator[None]:
+    if not handover.moves:
         yield
         return
     try:
-        await to_its_end(partial(file.write, carried.text))
+        await to_its_end(partial(file.write, handover.text))
         yield
-        log.info("reload.addresses_kept", servers=["/".join(key) for key in carried.moves])
+        log.info("reload.addresses_kept", servers=["/".join(key) for key in handover.moves])
     finally:
         with suppress(ConfigFileError):  # a later pass finds the difference, and writes the file
             await to_its_end(partial(file.write, text))

@@ -1,0 +1,1 @@
+"""What a new HAProxy process keeps of the old one. `state` has the table of it."""
