@@ -8,7 +8,7 @@ saved as the last good one, so the next start of the daemon compares again and c
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Container
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -26,12 +26,12 @@ from rosterd.errors import (
     ReloadPostponed,
     StartRefused,
 )
-from rosterd.model import ServerKey
 from rosterd.proxy.config_check import check
 from rosterd.proxy.config_file import ConfigFile, OverwrittenEdit
 from rosterd.proxy.config_text.server_definitions import server_definitions
 from rosterd.proxy.config_text.state_file import late_names_in
 from rosterd.proxy.failure_text import failure_for_log
+from rosterd.proxy.kept.reload_facts import NO_FACTS, ReloadFacts
 from rosterd.proxy.kept.servers import LastState
 from rosterd.proxy.kept.state import KeptState
 from rosterd.proxy.referenced_files.references import Reference
@@ -121,7 +121,13 @@ class Installer:
         self.file.recover()
 
     async def reload(
-        self, text: str, max_old_workers: int, *, ends_oldest: bool = False, for_files: bool = False
+        self,
+        text: str,
+        max_old_workers: int,
+        facts: ReloadFacts = NO_FACTS,
+        *,
+        ends_oldest: bool = False,
+        for_files: bool = False,
     ) -> Applied:
         """Make HAProxy run `text`, and return the proof. `ends_oldest` makes room among the old workers.
 
@@ -132,7 +138,9 @@ class Installer:
         `ProxyGarbled` after the last known good text was restored.
         """
         try:
-            applied = await self._reload_within(text, max_old_workers, ends_oldest=ends_oldest, for_files=for_files)
+            applied = await self._reload_within(
+                text, max_old_workers, facts, ends_oldest=ends_oldest, for_files=for_files
+            )
         except (ConfigRefused, StartRefused, ProxyDied) as error:
             at_start = not isinstance(error, ConfigRefused)
             if for_files or at_start:
@@ -141,17 +149,9 @@ class Installer:
         await self.confirm(text)
         return applied
 
-    async def follow_up(
-        self, text: str, max_old_workers: int, *, ends_oldest: bool, warm: Container[ServerKey]
+    async def reload_by(
+        self, aside: str, text: str, max_old_workers: int, facts: ReloadFacts = NO_FACTS, *, ends_oldest: bool = False
     ) -> Applied:
-        """Reload without a new lookup of names. Of the ramps of `slowstart`, only those of the `warm` servers end."""
-        self.kept.warm = warm
-        try:
-            return await self.reload(text, max_old_workers, ends_oldest=ends_oldest)
-        finally:
-            self.kept.warm = None
-
-    async def reload_by(self, aside: str, text: str, max_old_workers: int, *, ends_oldest: bool = False) -> Applied:
         """Reload twice, first to `aside` and then to `text`, so that the second worker opens new listeners.
 
         A new worker inherits the listeners of the worker before it, including a socket whose file was deleted. The
@@ -159,9 +159,9 @@ class Installer:
         count as an old worker.
         """
         before = self.file.read()
-        await self._reload_within(aside, max_old_workers, ends_oldest=ends_oldest)
+        await self._reload_within(aside, max_old_workers, facts, ends_oldest=ends_oldest)
         try:
-            applied = await self._reload_within(text, max_old_workers + 1, ends_oldest=ends_oldest)
+            applied = await self._reload_within(text, max_old_workers + 1, facts, ends_oldest=ends_oldest)
         except ProxyError as failure:
             if self.file.read() == aside:
                 await self._restore(before, failure)
@@ -170,7 +170,7 @@ class Installer:
         return applied
 
     async def _reload_within(
-        self, text: str, max_old_workers: int, *, ends_oldest: bool, for_files: bool = False
+        self, text: str, max_old_workers: int, facts: ReloadFacts, *, ends_oldest: bool, for_files: bool = False
     ) -> Applied:
         """The daemon may not signal HAProxy's workers, so the master ends them, by a line for this reload alone.
 
@@ -179,12 +179,14 @@ class Installer:
         processes = await (self.master.processes() if ends_oldest else self.ready_processes(max_old_workers))
         ended = sorted(processes.old_workers, key=lambda worker: worker.reloads)[max_old_workers - 1 :]
         ending = f"global\n    mworker-max-reloads {ended[0].reloads}\n" if ended else ""
-        applied = await self._reload(text, ending, processes, for_files=for_files)
+        applied = await self._reload(text, ending, processes, facts, for_files=for_files)
         for worker in ended:
             log.warning("old_worker.ended", pid=worker.pid, max_old_workers=max_old_workers)
         return applied
 
-    async def _reload(self, text: str, ending: str, processes: Processes, *, for_files: bool) -> Applied:
+    async def _reload(
+        self, text: str, ending: str, processes: Processes, facts: ReloadFacts, *, for_files: bool
+    ) -> Applied:
         """Check and install the text, load it with `ending`, and note which files the new worker has."""
         before = self.file.read()
         referenced = self.referenced
@@ -200,21 +202,23 @@ class Installer:
             self.validation.forget()
             if for_files and referenced.rejections and not referenced.loadable:  # a new worker would be the same
                 raise ConfigRefused("\n".join(dict.fromkeys(each.error for each in referenced.rejections.values())))
-            applied = await self._load(installed, processes, followed, before)
+            applied = await self._load(installed, processes, facts, followed, before)
             await referenced.note_reload(applied.proof.worker_pid, installed, versions)
         if ending:
             with suppress(ProxyError):  # a later pass finds the difference, and writes the file
                 await self._follow(installed.replace(ending, ""), Passed(followed.warnings, followed.check_s))
         return applied
 
-    async def _load(self, text: str, processes: Processes, followed: Followed, before: str | None) -> Applied:
+    async def _load(
+        self, text: str, processes: Processes, facts: ReloadFacts, followed: Followed, before: str | None
+    ) -> Applied:
         """Have HAProxy load the installed text, and restore the file if that fails."""
         tail = self.master.stderr_tail()
         # The file may be ahead of the worker, as with `reload.on_text = "warn"`.
         good = await asyncio.to_thread(self.file.known_good)
         started = self._clock()
         try:
-            async with self.kept.read_before(processes, good or before or "", text) as kept:
+            async with self.kept.read_before(processes, good or before or "", text, facts) as kept:
                 proof = await self.master.reload(processes)
                 await self.kept.restore_after(kept, proof)
         except ProxyError as failure:

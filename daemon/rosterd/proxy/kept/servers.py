@@ -24,6 +24,7 @@ from rosterd.proxy.config_text.state_file import NO_HEALTH, content_of, reads_se
 from rosterd.proxy.kept.addresses import Moves, moves_to_keep, with_moves
 from rosterd.proxy.kept.name_lookups import NameLookups
 from rosterd.proxy.kept.old_process import Ask, read_environment, read_old_process, resolve_names
+from rosterd.proxy.kept.reload_facts import ReloadFacts
 from rosterd.proxy.kept.server_rows import KeptRows, kept_rows, with_undone_states
 from rosterd.proxy.kept.undone_edits import EndedByEdits, Undone, undone_edits
 from rosterd.proxy.referenced_files.references import without_copies
@@ -50,19 +51,11 @@ class LastState:
 
 @dataclass(frozen=True, slots=True)
 class ReloadContext:
-    """What a reload knows besides its text: the text that HAProxy runs, the members' servers, and what DNS answers.
-
-    `polled` are HAProxy's servers at the last poll. Only a follow-up reload has `warm`: the servers whose `slowstart`
-    it ends. With `from_files`, it drops the weights and addresses that were set on the socket.
-    """
+    """What a reload knows besides its text: the text that HAProxy runs, what DNS answers, and earlier edits."""
 
     running_text: str
-    members: Container[ServerKey]
-    polled: Mapping[str, Mapping[str, RunningServer]]
+    facts: ReloadFacts
     lookups: NameLookups
-    warm: Container[ServerKey] | None
-    from_files: bool
-    is_edit: bool
     ended: EndedByEdits
     now: float
 
@@ -110,19 +103,20 @@ async def kept_servers(
 
 
 async def _read_handover(ask: Ask, file: ConfigFile, text: str, context: ReloadContext) -> _Handover:
+    facts = context.facts
     running_text = without_copies(context.running_text)
     new_text = without_copies(text)
     old = Configuration(running_text, await read_environment(ask, running_text, new_text))
     new = Configuration(new_text, after_reload(running_text, old.environment, new_text))
-    resolved = await resolve_names(new, context.lookups, is_follow_up=context.warm is not None)
-    process = await read_old_process(ask, old, context.polled)
+    resolved = await resolve_names(new, context.lookups, is_follow_up=facts.warm is not None)
+    process = await read_old_process(ask, old, facts.polled)
     work = max(new_text.count("\n"), process.servers_state.count("\n"))
 
-    static = frozenset() if context.from_files else await in_thread(work, partial(_static, new, context.members))
+    static = frozenset() if facts.from_files else await in_thread(work, partial(_static, new, facts.members))
     moves = await in_thread(work, partial(moves_to_keep, process.servers_state, old, new, static)) if static else {}
-    undone = Undone({}, (), {} if context.from_files else context.ended)
-    if context.is_edit and not context.from_files:
-        judge = partial(undone_edits, context.ended, process.servers_state, old, new, members=context.members)
+    undone = Undone({}, (), {} if facts.from_files else context.ended)
+    if facts.is_edit and not facts.from_files:
+        judge = partial(undone_edits, context.ended, process.servers_state, old, new, members=facts.members)
         undone = await in_thread(work, partial(judge, kept=moves, now=context.now))
     if (moves or undone.ended or undone.moves) and not await _has_loaded(ask, file, running_text):
         moves, undone = {}, Undone({}, (), {})
@@ -133,7 +127,7 @@ async def _read_handover(ask: Ask, file: ConfigFile, text: str, context: ReloadC
         new = Configuration(without_copies(text), new.environment)
         process = replace(process, config=Configuration(moved_old, old.environment))
 
-    decide = partial(kept_rows, process, new, context.members, resolved, context.warm, keeping_weight=static)
+    decide = partial(kept_rows, process, new, facts.members, resolved, facts.warm, keeping_weight=static)
     state = with_undone_states(await in_thread(work, decide), undone.states, new)
     return _Handover(state, all_moves, text, undone.ended)
 

@@ -19,14 +19,14 @@ that has to fail its check again. Only an address that cannot be written fails t
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Container, Mapping
+from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from dataclasses import dataclass
 
-from rosterd.model import RunningServer, ServerKey
 from rosterd.proxy.config_file import ConfigFile
 from rosterd.proxy.kept.counters import kept_counters
 from rosterd.proxy.kept.name_lookups import NameLookups
+from rosterd.proxy.kept.reload_facts import ReloadFacts
 from rosterd.proxy.kept.servers import LastState, ReloadContext, kept_servers
 from rosterd.proxy.kept.undone_edits import EndedByEdits
 from rosterd.proxy.lists.run_time_entries import ReadEntries, RunTimeEntries
@@ -43,19 +43,9 @@ class Kept:
 
 
 class KeptState:
-    """Serves one reload at a time. The public attributes are inputs for the next one."""
+    """Serves one reload at a time."""
 
     def __init__(self, master: Master, file: ConfigFile, clock: Callable[[], float]) -> None:
-        self.members: Container[ServerKey] = ()
-        """The members' servers. All others are static."""
-        self.polled: Mapping[str, Mapping[str, RunningServer]] = {}
-        """HAProxy's servers at the last poll. A member's maintenance that is newer is kept."""
-        self.from_files = False
-        """Drop what was set on the socket, as the table says."""
-        self.is_edit = False
-        """The settings or the template differ. Otherwise a line comes or goes with the members, and we drain it."""
-        self.warm: Container[ServerKey] | None = None
-        """Only in a follow-up reload: the servers whose `slowstart` it ends."""
         self.entries: RunTimeEntries | None = None
         """Set by the loop, which has the runtime socket."""
         self.lookups = NameLookups()
@@ -65,24 +55,16 @@ class KeptState:
         self._ended: EndedByEdits = {}
 
     @asynccontextmanager
-    async def read_before(self, processes: Processes, running_text: str, text: str) -> AsyncIterator[Kept]:
+    async def read_before(
+        self, processes: Processes, running_text: str, text: str, facts: ReloadFacts
+    ) -> AsyncIterator[Kept]:
         """Prepare the reload from `running_text` to the installed `text`, which the caller makes within the block.
 
         The end of the block removes what was written for that reload, also if it has failed.
         """
-        context = ReloadContext(
-            running_text=running_text,
-            members=self.members,
-            polled=self.polled,
-            lookups=self.lookups,
-            warm=self.warm,
-            from_files=self.from_files,
-            is_edit=self.is_edit,
-            ended=self._ended,
-            now=self._clock(),
-        )
+        context = ReloadContext(running_text, facts, self.lookups, self._ended, self._clock())
         reading: AbstractAsyncContextManager[ReadEntries | None] = nullcontext()
-        if self.entries is not None and processes.workers and not self.from_files:
+        if self.entries is not None and processes.workers and not facts.from_files:
             reading = self.entries.read_before(processes.workers[0].pid, running_text, text)
         async with (
             kept_servers(self._master, self._file, processes, text, context) as servers,

@@ -33,7 +33,6 @@ class FollowUpReloads:
         *,
         lookups: NameLookups,
         master: Master,
-        members: Callable[[], Container[ServerKey]],
         server_state: Path,
         disk: ConfigOnDisk,
         worker_limit: WorkerLimit,
@@ -45,7 +44,6 @@ class FollowUpReloads:
         self._lookups = lookups
         self._lookups.on_answer = wake
         self._master = master
-        self._members = members
         self._server_state = server_state
         self._disk = disk
         self._worker_limit = worker_limit
@@ -70,7 +68,9 @@ class FollowUpReloads:
         """Learn from the file of an earlier daemon which servers have served before."""
         self._returning.load_stored(stored_config)
 
-    async def next_reload(self, running: Running | None, *, is_idle: bool) -> Reload | None:
+    async def next_reload(
+        self, running: Running | None, members: Container[ServerKey], *, is_idle: bool
+    ) -> Reload | None:
         """Return the reload to make now, if any; the caller then calls `finish`. `is_idle` is as in `FileReloads`."""
         if running is None:
             return None
@@ -79,7 +79,7 @@ class FollowUpReloads:
         if not (is_idle and has_cause) or self._clock() < self._not_before:
             return None
         try:
-            moves = await self._reasons_from_dns()
+            moves = await self._reasons_from_dns(members)
         except ProxyError:  # the next poll reports it
             self._retry_later()
             return None
@@ -101,10 +101,10 @@ class FollowUpReloads:
         if self._returning.reasons(self._began_at):
             self._returning.end()
 
-    async def _reasons_from_dns(self) -> tuple[Reason, ...]:
+    async def _reasons_from_dns(self, members: Container[ServerKey]) -> tuple[Reason, ...]:
         """Return a reason for each server to which a late answer gives another address."""
         self._answers = self._lookups.unused
-        moves = await self._address_changes() if self._answers else []
+        moves = await self._address_changes(members) if self._answers else []
         if not moves:
             self._lookups.discard(self._answers)
         return tuple(
@@ -112,13 +112,13 @@ class FollowUpReloads:
             for each in moves
         )
 
-    async def _address_changes(self) -> list[AddressChange]:
+    async def _address_changes(self, members: Container[ServerKey]) -> list[AddressChange]:
         text = self._disk.read() or ""
         workers = (await self._master.processes()).workers
         if not workers or not reads_server_state(text, str(self._server_state)):
             return []
         ask = partial(self._master.ask_worker, workers[0])
-        return await read_address_changes(ask, text, self._members(), self._answers)
+        return await read_address_changes(ask, text, members, self._answers)
 
     def _retry_later(self) -> None:
         self._not_before = self._clock() + RETRY_S

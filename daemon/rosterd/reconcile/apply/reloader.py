@@ -11,16 +11,17 @@ Three schedulers say when, since their limits differ on purpose:
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from dataclasses import dataclass, replace
 from functools import partial
 
 from rosterd.config.rendering.incremental_renderer import IncrementalRenderer
 from rosterd.config.revision import is_of_revision
 from rosterd.errors import ReloadPostponed
-from rosterd.model import Reload
+from rosterd.model import Reload, ServerKey
 from rosterd.proxy.config_text.diagnostics import KnownWarnings
 from rosterd.proxy.installer import Applied, Installer
+from rosterd.proxy.kept.reload_facts import ReloadFacts
 from rosterd.reconcile.apply.config_writer import ConfigWriter
 from rosterd.reconcile.apply.debounced_reload import DebouncedReload
 from rosterd.reconcile.apply.file_reloads import FileReloads
@@ -85,7 +86,7 @@ class Reloader:
             self.journal.planned(plan)
             await self.reload(plan, outcome)
             self.file_reloads.finish()
-        elif plan := await self.follow_ups.next_reload(self.haproxy.running, is_idle=is_idle):
+        elif plan := await self.follow_ups.next_reload(self.haproxy.running, _members_of(outcome), is_idle=is_idle):
             if not await self._is_validated(outcome):
                 return
             self.journal.begin("reload")
@@ -123,25 +124,32 @@ class Reloader:
 
     async def _load(self, plan: Reload, outcome: Outcome) -> Applied | None:
         """Have HAProxy load the configuration; None if that fails. Raises `ReloadPostponed`."""
-        contents = outcome.desired.contents
-        kept = self.installer.kept
-        kept.members = contents.options if contents else ()
-        running = self.haproxy.running
-        kept.polled = running.backends if running else {}
-        kept.is_edit = running is not None and not is_of_revision(outcome.desired.structure, running.structure)
-        kept.from_files = plan.from_files
+        facts = self._facts_of(plan, outcome)
         temporary = None
         if self.observer.silence.has_lost_socket:
             temporary = await self.renderer.configuration(outcome.revision, outcome.temporary_variables())
         if plan.has_same_text:
-            return await self._load_same_text(plan, outcome)
-        return await self._load_new_text(plan, outcome, temporary)
+            return await self._load_same_text(plan, outcome, facts)
+        return await self._load_new_text(plan, outcome, facts, temporary)
 
-    async def _load_new_text(self, plan: Reload, outcome: Outcome, temporary: str | None) -> Applied | None:
+    def _facts_of(self, plan: Reload, outcome: Outcome) -> ReloadFacts:
+        running = self.haproxy.running
+        is_follow_up = plan.has_same_text and not plan.is_for_files
+        return ReloadFacts(
+            members=_members_of(outcome),
+            polled=running.backends if running else {},
+            from_files=plan.from_files,
+            is_edit=running is not None and not is_of_revision(outcome.desired.structure, running.structure),
+            warm=self.follow_ups.warm if is_follow_up else None,
+        )
+
+    async def _load_new_text(
+        self, plan: Reload, outcome: Outcome, facts: ReloadFacts, temporary: str | None
+    ) -> Applied | None:
         """Load the `temporary` configuration first, if there is one: that makes HAProxy recreate a deleted socket."""
         load = self.installer.reload if temporary is None else partial(self.installer.reload_by, temporary)
         room = self.worker_limit.room_for(plan.kind)
-        loading = load(outcome.text, room.max_old_workers, ends_oldest=room.ends_oldest)
+        loading = load(outcome.text, room.max_old_workers, facts, ends_oldest=room.ends_oldest)
         try:
             applied = await self.verdicts.attempt(loading, outcome, plan)
         except ReloadPostponed as error:
@@ -151,12 +159,11 @@ class Reloader:
         self.debounced.begin_interval()  # after a failure too
         return applied
 
-    async def _load_same_text(self, plan: Reload, outcome: Outcome) -> Applied | None:
+    async def _load_same_text(self, plan: Reload, outcome: Outcome, facts: ReloadFacts) -> Applied | None:
         limit, ends_oldest = self.worker_limit.room_for(plan.kind)
-        if plan.is_for_files:
-            loading = self.installer.reload(outcome.text, limit, ends_oldest=ends_oldest, for_files=True)
-        else:
-            loading = self.installer.follow_up(outcome.text, limit, ends_oldest=ends_oldest, warm=self.follow_ups.warm)
+        loading = self.installer.reload(
+            outcome.text, limit, facts, ends_oldest=ends_oldest, for_files=plan.is_for_files
+        )
         applied = await self.verdicts.attempt_same_text(loading, plan)
         if applied is not None:
             self.debounced.begin_interval()
@@ -186,3 +193,8 @@ class Reloader:
             return
         if not self.observer.silence.has_lost_socket:
             debounced.is_checked_ahead = self.validator.begin_ahead(outcome.desired, debounced.due_at - self.clock())
+
+
+def _members_of(outcome: Outcome) -> Container[ServerKey]:
+    contents = outcome.desired.contents
+    return contents.options if contents else ()
