@@ -36,7 +36,7 @@ def with_servers_disabled(config: str, ports: range | None = None) -> str:
     Weight 0 tells rosterd that this is no manual override; a line that is disabled already may be one, and stays. A
     line that the daemon does not manage returns only by a reload, which the changed config hash causes.
     """
-    own = _declared_in(config)
+    own = declared_in(config)
     lines = config.split("\n")
     keyword = ""
     section = ""
@@ -54,7 +54,8 @@ def with_servers_disabled(config: str, ports: range | None = None) -> str:
     return config if disabled == config else _CONFIG_HASH.sub(rf"\1{UNCONFIRMED}", disabled)
 
 
-def _declared_in(config: str) -> frozenset[str]:
+def declared_in(config: str) -> frozenset[str]:
+    """Return the words after `MARK` of each server that the comments declare."""
     _, heading, comments = config.rpartition(HEADING)
     lines = comments.split("\n") if heading else ()
     return frozenset(line.removeprefix(MARK) for line in lines if line.startswith(MARK))

@@ -81,6 +81,21 @@ def table_of(rule: ConfigLine) -> str:
     return rule.section.name
 
 
+def kept_table_lines(text: str) -> list[ConfigLine]:
+    """Return the `stick-table` lines to which rosterd has given its peers."""
+    return [line for line in lines_with(text, PEERS) if line.words[0] == _TABLE]
+
+
+def kept_tables_by_backend(text: str) -> dict[str, set[str]]:
+    """Return the kept tables that the `stick` rules of each section use."""
+    kept = {line.section.name for line in kept_table_lines(text)}
+    tables: dict[str, set[str]] = {}
+    for line in lines_with(text, "stick") if kept else ():
+        if line.words[0] == "stick" and table_of(line) in kept:
+            tables.setdefault(line.section.name, set()).add(table_of(line))
+    return tables
+
+
 def _tables_of_stick_rules(text: str) -> list[ConfigLine]:
     used = {table_of(line) for line in lines_with(text, "stick") if line.words[0] == "stick"}
     tables = (line for line in lines_with(text, _TABLE) if line.written[0] == _TABLE)

@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from rosterd.model import ServerKey
 from rosterd.model.running import WAIT_SERVER
 from rosterd.proxy.config_text.lines import lines_with
-from rosterd_node.shared.stored_servers import HEADING, MARK
+from rosterd_node.shared.stored_servers import HEADING, MARK, declared_in
 
 
 class OwnServer(NamedTuple):
@@ -36,3 +37,9 @@ def with_own_servers(text: str, servers: Iterable[OwnServer]) -> str:
     """Return the configuration with the comments; unchanged without such servers."""
     comments = "".join(f"{MARK}{' '.join(server)}\n" for server in servers)
     return f"{text}\n{HEADING}{comments}" if comments else text
+
+
+def declared_servers(text: str) -> frozenset[ServerKey]:
+    """Return the servers that the comments of a configuration declare."""
+    declared = (each.split(" ") for each in declared_in(text))
+    return frozenset((words[0], words[1]) for words in declared if len(words) > 1)

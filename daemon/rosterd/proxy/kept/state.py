@@ -8,6 +8,8 @@
 | a static server's address and port | the configuration file, for this reload alone | drops them | `servers` |
 | what an edit of its line has ended | the same ways, if that edit is undone | drops it | `undone_edits` |
 | the tables of `stick` rules | HAProxy's `peers`, in neither step | keeps them | `config_text/kept_tables` |
+| their marks, such as `gpc0` | with the table, until a rule that writes them is edited | drops them | `tables` |
+| their clients of a static server | with the table, until that server is deleted | keeps them | `tables` |
 | the run-time entries of lists and maps | the runtime API, after the reload | drops them | `lists/run_time_entries` |
 | counters | `stats-file` | keeps them | `counters` |
 
@@ -28,6 +30,7 @@ from rosterd.proxy.kept.counters import kept_counters
 from rosterd.proxy.kept.name_lookups import NameLookups
 from rosterd.proxy.kept.reload_facts import ReloadFacts
 from rosterd.proxy.kept.servers import LastState, ReloadContext, kept_servers
+from rosterd.proxy.kept.tables import Ending, end_after, kept_tables
 from rosterd.proxy.kept.undone_edits import EndedByEdits
 from rosterd.proxy.lists.run_time_entries import ReadEntries, RunTimeEntries
 from rosterd.proxy.reload import Master, ReloadProof
@@ -39,6 +42,7 @@ class Kept:
     """What `read_before` has found in the old worker."""
 
     servers: LastState
+    tables: Ending
     entries: ReadEntries | None
 
 
@@ -70,11 +74,14 @@ class KeptState:
             kept_servers(self._master, self._file, processes, text, context) as servers,
             kept_counters(self._master, self._file, processes, text),
             reading as entries,
+            # Last, since it may put a server in maintenance, which is no manual state to keep.
+            kept_tables(self._master, processes, running_text, text, facts) as tables,
         ):
-            yield Kept(servers, entries)
+            yield Kept(servers, tables, entries)
 
     async def restore_after(self, kept: Kept, proof: ReloadProof) -> None:
         """Give the proven worker what it could not read at its start. Call this within the block of `read_before`."""
         self._ended = kept.servers.ended
         if self.entries is not None and kept.entries is not None:
             await self.entries.restore_after(kept.entries, proof.worker_pid)
+        await end_after(self._master, kept.tables, proof.worker_pid)
