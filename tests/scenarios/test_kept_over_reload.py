@@ -3,6 +3,7 @@
 import os
 import signal
 from contextlib import ExitStack
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -100,7 +101,7 @@ def test_edit_that_is_undone_ends_nothing(tmp_path, servers):
 backend leader
     server leader {at(former)}
 backend weighed
-    server zero {at(former)} weight 10
+    server zero {at(former)} weight 10 minconn 1 maxconn 5
     server out {at(former)} maxconn 7
     server raised {at(leader)} weight 0
 """
@@ -112,7 +113,7 @@ backend weighed
         balancer.haproxy.ask("set weight weighed/zero 0; set weight weighed/raised 9; disable server weighed/out")
         for right, wrong in [
             (f"server leader {at(former)}", f"server leader {former.address}:2"),
-            ("weight 10", "weight 50"),
+            ("minconn 1", "minconn 2"),
             ("maxconn 7", "maxconn 8"),
             ("backend weighed\n", "backend weighed\nbackend renamed\n"),
         ]:
@@ -126,6 +127,25 @@ backend weighed
         site.edit(f"server leader {at(former)}", f"server leader {at(leader)}")
         site.edit(f"server leader {at(leader)}", f"server leader {at(former)}")
         assert endpoint(balancer, "leader/leader") == at(former), "after the line has followed, this is a failback"
+
+
+def test_edit_of_disabled_or_weight_is_no_undo(tmp_path, servers):
+    lines = {name: f"server {name} {at(servers[0])}" for name in ("out", "zero", "stepwise")}
+    with Adopted(tmp_path, f"{LOOP}backend weighed\n" + "".join(f"    {line}\n" for line in lines.values())) as site:
+        site.start()
+        site.balancer.wait_converged()
+        site.balancer.haproxy.ask(
+            "disable server weighed/out; set weight weighed/zero 0; disable server weighed/stepwise"
+        )
+        for name, steps in [
+            ("out", ["", " disabled", ""]),
+            ("zero", ["", " weight 0", ""]),
+            ("stepwise", ["", " maxconn 5", " maxconn 5 disabled", " maxconn 5", ""]),
+        ]:
+            for old, new in pairwise(steps):
+                site.edit(f"{lines[name]}{old}\n", f"{lines[name]}{new}\n")
+        found = {each.name: (each.state, each.weight) for each in site.balancer.running_servers("weighed")}
+        assert found == dict.fromkeys(lines, (AdminState.READY, 1))
 
 
 def test_address_of_a_hand_edit_is_not_kept(tmp_path, servers):

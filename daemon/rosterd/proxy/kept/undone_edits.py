@@ -2,6 +2,9 @@
 
 An edit of the line wins over what a tool has set on the socket. But an edit that is taken back must leave no trace:
 otherwise a mistyped port would send the writes to a former leader for good.
+
+An edit of `disabled` or `weight` says what state the operator wants. So it is never an undo, and after it no undo
+brings a weight or a manual state back.
 """
 
 from __future__ import annotations
@@ -58,6 +61,9 @@ def undone_edits(  # noqa: PLR0913  keyword-only facts of the reload
     moves = moves_to_keep(servers_state, old, old, edited)
     states = {row.key: row for row in health_rows(servers_state, edited) if row.key in edited and has_own_state(row)}
 
+    restated = {key for key in edited if _changes_state(key, old, new)}
+    recent = {key: each._replace(state=None) if key in restated else each for key, each in recent.items()}
+
     undone = {key: each for key, each in recent.items() if key in edited and is_unedited(key, each.before, new)}
     # What a tool has set since the edit is newer than what is remembered.
     back = {key: moves.get(key, each.move) for key, each in undone.items() if each.move}
@@ -67,8 +73,16 @@ def undone_edits(  # noqa: PLR0913  keyword-only facts of the reload
     for key in (moves.keys() | states.keys()) - undone.keys():
         move = moves.get(key)
         is_ended = move is not None and key not in kept and not _spells_out(new, key, move)
-        ended[key] = Ended(old, move if is_ended else None, states.get(key), now)
+        ended[key] = Ended(old, move if is_ended else None, None if key in restated else states.get(key), now)
     return Undone(back, back_states, ended)
+
+
+def _changes_state(key: ServerKey, old: Configuration, new: Configuration) -> bool:
+    """Return whether both configurations have the server, and differ in its `disabled` or `weight`."""
+    before, after = (
+        {(line.options.disabled, line.options.weight) for line in config.servers.get(key, ())} for config in (old, new)
+    )
+    return bool(before and after) and before != after
 
 
 def _spells_out(config: Configuration, key: ServerKey, move: Move) -> bool:
