@@ -14,6 +14,7 @@ import struct
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import IntEnum
+from functools import cache
 from pathlib import Path
 from typing import TypeVar
 
@@ -151,6 +152,20 @@ def process_context_of(process: psutil.Process) -> ProcessContext:
         max_open_files=_max_open_files(home),
         is_in_other_network=_target(home / "ns" / "net") not in ("", _target(_PROC / "self" / "ns" / "net")),
     )
+
+
+@cache
+def root_may_give_files_away() -> bool:
+    """Return whether a HAProxy that starts as root can chown and chmod a socket; True if that is not known.
+
+    Its file is written before it starts. So the daemon judges by itself if it is root, and otherwise by the first
+    process, whose capabilities a whole container has.
+    """
+    process = _shown(lambda: psutil.Process(os.getpid() if os.geteuid() == 0 else 1))
+    if process is None:
+        return True
+    context = process_context_of(process)
+    return not (context.uid == 0 and (context.lacks(Capability.CHOWN) or context.lacks(Capability.FOWNER)))
 
 
 def _target(link: Path) -> str:

@@ -33,6 +33,7 @@ from rosterd.config.templates.template_variables import finished
 from rosterd.config.without_lua import fitted_to_haproxy
 from rosterd.errors import RenderFailed, TemplateError
 from rosterd.model import Backend, Desired
+from rosterd.proxy.process import root_may_give_files_away
 from rosterd.services.servers import static_host
 from rosterd.settings import Settings
 from rosterd.system.event_loop import in_thread
@@ -125,7 +126,7 @@ class Renderer:
 
     async def configuration(self, revision: ConfigRevision, variables: Variables) -> str:
         (text,) = await self.texts(revision.template, [variables])
-        return finished(text, variables.proxy, variables.structure)
+        return finished(text, variables.proxy, variables.structure, may_chown=root_may_give_files_away())
 
     async def separated(self, revision: ConfigRevision, variables: Variables, loops: Loops) -> Separated:
         texts = await self.texts(revision.template, [variables], loops=loops)

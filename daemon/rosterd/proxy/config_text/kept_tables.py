@@ -31,10 +31,10 @@ _MAX_PATH_BYTES = 95
 """Linux allows 107, and HAProxy first binds a name with its pid and `.tmp`."""
 
 
-def with_kept_tables(text: str, runtime_socket: str) -> str:
+def with_kept_tables(text: str, runtime_socket: str, *, may_chown: bool = True) -> str:
     """Return the configuration in which the tables of `stick` rules have peers; unchanged if there is an `obstacle`."""
     tables = _tables_of_stick_rules(text) if _STICK_RULE.search(text) else []
-    if not tables or peers_section(text) or obstacle(text, runtime_socket):
+    if not tables or peers_section(text) or obstacle(text, runtime_socket, may_chown=may_chown):
         return text
     lines = text.split("\n")
     for table in tables:
@@ -60,7 +60,7 @@ def peers_section(text: str) -> str:
     return next((each.head.name for _, each in section_texts(text) if each.head.keyword == "peers"), "")
 
 
-def obstacle(text: str, runtime_socket: str) -> str:
+def obstacle(text: str, runtime_socket: str, *, may_chown: bool) -> str:
     """Return what keeps the worker from reaching our socket, or the master from making it; empty if nothing does."""
     if _of_global(text, "chroot"):
         return "`chroot`"
@@ -68,6 +68,8 @@ def obstacle(text: str, runtime_socket: str) -> str:
         return "`unix-bind prefix`"
     if any(line.is_conditional for line in _user_lines(text)):
         return "`user` under `.if`"
+    if not may_chown and any(line.words[1:2] not in (("root",), ("0",)) for line in _user_lines(text)[:1]):
+        return "`user` without CAP_CHOWN and CAP_FOWNER"
     if len(_socket_beside(runtime_socket).encode("utf-8", "surrogateescape")) > _MAX_PATH_BYTES:
         return "so long a proxy.runtime_socket"
     return ""

@@ -48,6 +48,13 @@ def test_only_the_workers_user_may_open_the_socket(line, owner):
     assert list(bind.words) == ["bind", f"{SOCKET}.peers", "mode", "600", *owner]
 
 
+@pytest.mark.parametrize(
+    ("line", "is_kept"), [("", True), ("uid 0", True), ("user root", True), ("user haproxy", False)]
+)
+def test_without_chown_only_a_worker_of_another_user_gets_no_socket(line, is_kept):
+    assert (PEERS in with_kept_tables(f"global\n{line}\n{STICKY}", SOCKET, may_chown=False)) is is_kept
+
+
 def test_lines_are_added_once_and_are_no_reason_to_reload():
     text = with_kept_tables(STICKY, SOCKET)
     assert with_kept_tables(text, SOCKET) == text
