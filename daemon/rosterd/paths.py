@@ -46,6 +46,10 @@ SERVER_STATE_SUFFIX = ".server-state"
 COUNTERS_SUFFIX = ".counters"
 """What the name of HAProxy's statistics file has behind that of its configuration file."""
 
+ENTRIES_SUFFIX = ".entries"
+ENTRIES_SCRIPT_SUFFIX = ".entries.lua"
+"""The run-time entries for the worker of one reload, and the script that sets them."""
+
 TLS_SUFFIX = ".tls"
 """What the name of the directory of HAProxy's certificates has behind that of the configuration file."""
 

@@ -138,6 +138,7 @@ class Report:
     settings_digest: str = ""
     changed_files: tuple[ChangedFile, ...] = ()
     run_time_entries: tuple[RunTimeCount, ...] = ()
+    are_entries_sent: bool = True
     requested_reloads: RequestedReloads = field(default_factory=RequestedReloads)
     blocked_udp: BlockedUdp | None = None
     message_error: str = ""
@@ -210,6 +211,7 @@ class Report:
         agent_counts = self.is_stale or not self.complete
         reasons = (
             "" if self.complete else "no complete state has been applied yet",
+            "" if self.are_entries_sent else "HAProxy has not got the stored run-time entries yet",
             self.agent_error if agent_counts else "",
             self.proxy_error,
         )

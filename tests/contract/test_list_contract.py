@@ -6,6 +6,7 @@
 import os
 import random
 import re
+import time
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -13,7 +14,9 @@ import pytest
 
 from rosterd.proxy.lists import entries
 from rosterd.proxy.lists.entries import Unfit
-from rosterd.proxy.lists.list_edit import ListEdit
+from rosterd.proxy.lists.followed_list import FollowedList
+from rosterd.proxy.lists.ledger import Ledger
+from rosterd.proxy.lists.list_edit import ListEdit, make_together
 from rosterd.proxy.lists.live_list import LiveList
 from rosterd.proxy.lists.session import session_with
 from rosterd.proxy.referenced_files.references import Reference
@@ -93,12 +96,22 @@ class Proxy:
 
     async def find(self, name):
         path = str(self.folder / name)
-        return await LiveList.find(self.session, Reference(path, Path(path), self.folder), ())
+        found = await LiveList.find_all(self.session, [Reference(path, Path(path), self.folder)], (), lambda _: "none")
+        return found[path]
+
+    async def prepared(self, name, old, new):
+        followed = FollowedList(await self.find(name), old, Ledger(), time.monotonic)
+        await followed.look(self.session, await followed.live.show())
+        await followed.see(new, "new")
+        return await ListEdit.prepare(followed, self.session)
+
+    async def make(self, *edits):
+        for each in edits:
+            await each.followed.look(self.session, await each.live.show())
+        await make_together(edits, self.session)
 
     async def edit(self, name, old, new):
-        edit = await ListEdit.between(await self.find(name), [old], new)
-        await edit.prepare()
-        await edit.make()
+        await self.make(await self.prepared(name, old, new))
 
     async def answers(self, name):
         """Which pattern of a list matches is of no consequence, but which key of a map is."""
@@ -120,8 +133,8 @@ async def test_edited_lists_answer_as_after_a_fresh_start(tmp_path):
         for _ in range(EDITS):
             before, contents = contents, {name: randomly_edited(rng, name, old) for name, old in contents.items()}
             async with fresh.started_from(contents):
+                await edited.make(*[await edited.prepared(name, before[name], new) for name, new in contents.items()])
                 for name, content in contents.items():
-                    await edited.edit(name, before[name], content)
                     assert await edited.answers(name) == await fresh.answers(name), (name, before[name], content)
                     in_file = entries.in_file(content, is_map=name.endswith(".map"))
                     assert await edited.entries(name) == await fresh.entries(name) == in_file, (name, content)
@@ -138,15 +151,14 @@ async def test_run_time_entries_outlast_an_edit_of_other_keys(tmp_path, size):
         changes = ["set map F set tool", "del map F deleted", "set map F edited tool", "add map F added-by-both tool"]
         for command in (*changes, "add map F added tool", "add map F again tool"):
             proxy.process.ask(command.replace("F", str(proxy.folder / "m")))
-        edit = await ListEdit.between(await proxy.find("m"), [old], new)
-        await edit.prepare()
+        edit = await proxy.prepared("m", old, new)
         for command in "add map F late tool", "del map F again", "add map F again tool":
             proxy.process.ask(command.replace("F", str(proxy.folder / "m")))
-        await edit.make()
+        await proxy.make(edit)
 
         expected = entries.in_file(new, is_map=True) | dict.fromkeys([b"set", b"added", b"again", b"late"], b"tool")
         del expected[b"deleted"]
-        assert (edit.prepared is not None, await proxy.entries("m")) == (size > 3, expected)
+        assert (edit.version is not None, await proxy.entries("m")) == (size > 3, expected)
 
 
 @pytest.mark.parametrize(("name", "line"), [("ip.lst", b"10.0.0.1\n"), ("str.map", b"key value\n")])

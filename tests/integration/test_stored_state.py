@@ -151,8 +151,9 @@ def tracker_of_a_list(folder, writers):
 
 async def load_a_list(owner):
     tracker = tracker_of_a_list(owner.folder, owner.writers)
-    async with tracker.reloading("") as versions:
-        await tracker.note_reload(1, "", versions)
+    async with tracker.reloading("a text"):
+        await tracker.note_reload(1, "a text", dict(tracker.files))
+        await tracker.save()
 
 
 async def list_a_container(owner):
@@ -234,8 +235,8 @@ async def test_list_gets_its_last_good_copy_with_the_next_reload(tmp_path):
     tracker, obstacle = tracker_of_a_list(tmp_path, StateWriters()), tmp_path / "haproxy.cfg.copies"
     tracker.set_watching(is_on=True)
     obstacle.touch()
-    await tracker.track("")
+    await tracker.track("a text")
     await tracker.read_all()
     obstacle.unlink()
-    async with tracker.reloading(""):
+    async with tracker.reloading("a text"):
         assert [copy.read_text() for copy in obstacle.glob("*")] == ["192.0.2.1\n"]

@@ -555,7 +555,7 @@ def _last_attempt(last: schema.LastReload | None) -> str:
 def _run_time_entries(row: schema.RunTimeEntries) -> str:
     if row["count"] is None:
         return f"{row['file']}: too large for a reload to keep its run-time entries"
-    return f"{row['file']}: {row['count']:,} run-time {'entry' if row['count'] == 1 else 'entries'}, lost at a restart"
+    return f"{row['file']}: {row['count']:,} run-time {'entry' if row['count'] == 1 else 'entries'}"
 
 
 def details_of(status: schema.Facts) -> Iterator[tuple[str, str]]:

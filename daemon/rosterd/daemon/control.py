@@ -138,7 +138,8 @@ class Control:
             reloads_failed=loop.reloads.failed,
             last_reload=loop.reloads.last,
             changed_files=loop.file_reloads.changed_files(),
-            run_time_entries=loop.entry_counts.counts(),
+            run_time_entries=loop.entries.counts(),
+            are_entries_sent=loop.entries.are_sent,
             requested_reloads=loop.file_reloads.requested_reloads(),
         )
 

@@ -35,7 +35,9 @@ from rosterd.proxy.kept.reload_facts import NO_FACTS, ReloadFacts
 from rosterd.proxy.kept.servers import LastState
 from rosterd.proxy.kept.state import KeptState
 from rosterd.proxy.referenced_files.references import Reference
+from rosterd.proxy.referenced_files.rejections import Rejections
 from rosterd.proxy.referenced_files.store import Store
+from rosterd.proxy.referenced_files.tracked_file import is_loadable
 from rosterd.proxy.referenced_files.tracker import FileTracker
 from rosterd.proxy.reload import Master, ReloadProof, lacks_reason, with_reason
 from rosterd.proxy.runtime_api.master import Processes, Version
@@ -107,6 +109,7 @@ class Installer:
     ) -> None:
         self.file = file
         self.referenced = referenced or FileTracker(Store(file.path, file.state_dir), _no_references, StateWriters())
+        self.rejections = Rejections(self.referenced)
         self.kept = KeptState(master, file, clock)
         self._checker = checker
         self.master = master
@@ -144,7 +147,7 @@ class Installer:
         except (ConfigRefused, StartRefused, ProxyDied) as error:
             at_start = not isinstance(error, ConfigRefused)
             if for_files or at_start:
-                self.referenced.reject_changed(str(error), at_start=at_start, if_named=not for_files)
+                self.rejections.reject_changed(str(error), at_start=at_start, if_named=not for_files)
             raise
         await self.confirm(text)
         return applied
@@ -196,14 +199,18 @@ class Installer:
             return usable, await self._follow(usable, passed)
 
         await self._check_start(text, processes.version)
-        async with referenced.reloading(text) as versions:
+        await referenced.track(before or "")  # the first pass has not done so yet
+        async with referenced.reloading(text):
             is_validated = await self.validation.holds_for(text)
-            installed, followed = await referenced.try_with_copies(text + ending, install, to_reload=True)
+            installed, followed = await self.rejections.try_with_copies(text + ending, install, to_reload=True)
             self.validation.forget()
-            if for_files and referenced.rejections and not referenced.loadable:  # a new worker would be the same
-                raise ConfigRefused("\n".join(dict.fromkeys(each.error for each in referenced.rejections.values())))
+            rejections = self.rejections.current.values()
+            if (
+                for_files and rejections and not any(map(is_loadable, referenced.in_use))
+            ):  # a new worker would be the same
+                raise ConfigRefused("\n".join(dict.fromkeys(each.error for each in rejections)))
             applied = await self._load(installed, processes, facts, followed, before)
-            await referenced.note_reload(applied.proof.worker_pid, installed, versions)
+            await referenced.save()
         if ending:
             with suppress(ProxyError):  # a later pass finds the difference, and writes the file
                 await self._follow(installed.replace(ending, ""), Passed(followed.warnings, followed.check_s))
@@ -216,10 +223,12 @@ class Installer:
         tail = self.master.stderr_tail()
         # The file may be ahead of the worker, as with `reload.on_text = "warn"`.
         good = await asyncio.to_thread(self.file.known_good)
+        files = dict(self.referenced.files)
         started = self._clock()
         try:
             async with self.kept.read_before(processes, good or before or "", text, facts) as kept:
                 proof = await self.master.reload(processes)
+                await self.referenced.note_reload(proof.worker_pid, text, files)
                 await self.kept.restore_after(kept, proof)
         except ProxyError as failure:
             await self._restore(before, failure)
@@ -290,7 +299,7 @@ class Installer:
 
         Raises `ConfigRefused`, `ProxyBinaryError` or `ConfigFileError` before anything has changed.
         """
-        return await self.referenced.try_with_copies(text, partial(self._follow, passed=None))
+        return await self.rejections.try_with_copies(text, partial(self._follow, passed=None))
 
     async def _follow(self, text: str, passed: Passed | None) -> Followed:
         if text == self.file.read():
@@ -318,7 +327,7 @@ class Installer:
         """Check `text` as its reload would. That reload, or `check`, then takes the result and reports an error."""
         with suppress(ProxyError):
             async with self.referenced.reloading(text):
-                await self.referenced.try_with_copies(text, self._check_candidate, to_reload=True)
+                await self.rejections.try_with_copies(text, self._check_candidate, to_reload=True)
 
     async def check(self, text: str) -> Passed:
         """Check `text`, and leave the file alone. Raises `ConfigRefused`, `ProxyBinaryError` or `ConfigFileError`."""
@@ -327,7 +336,7 @@ class Installer:
         async def check_once(usable: str) -> Passed:
             return (self.validation.replay(usable) if is_validated else None) or await self._check_candidate(usable)
 
-        return await self.referenced.try_with_copies(text, check_once)
+        return await self.rejections.try_with_copies(text, check_once)
 
     async def check_aside(self, text: str) -> None:
         """Check `text` as it is. Unlike all other calls, this may run beside another. Raises as `check` does."""

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final, Generic, TypeVar
 
 from rosterd import compat
-from rosterd.system.files import read_regular, replace_file
+from rosterd.system.files import MAX_BYTES, read_regular, replace_file
 
 T = TypeVar("T")
 
@@ -23,11 +23,12 @@ class StoredJson(Generic[T]):
 
     path: Path
     decode: Callable[[Any], T]
+    max_bytes: int = MAX_BYTES
 
     def read(self) -> T | None:
         """Return None without a file. Raises OSError, or ValueError if the file is newer or damaged."""
         try:
-            found = json.loads(read_regular(self.path))
+            found = json.loads(read_regular(self.path, self.max_bytes))
             if not (problem := compat.version_error(found["version"])):
                 return self.decode(found)
         except FileNotFoundError:

@@ -6,7 +6,7 @@ HAProxy takes a name that no backend has for no match, so the request goes to `d
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final, NamedTuple
 
 from rosterd.proxy.config_text.proxies import Proxy
@@ -35,3 +35,11 @@ def dead_ends(rule: MapRule, values: Iterable[str], proxies: Sequence[Proxy]) ->
     """Return the names that these values of the map give, and that no backend has."""
     backends = {each.name for each in proxies if each.head.has_servers}
     return sorted({f"{rule.prefix}{value}{rule.suffix}" for value in values if value} - backends)
+
+
+def names_any(content: bytes, backends: Collection[str], rules: Iterable[MapRule]) -> bool:
+    """Return whether a map has one of these backends as a value. Any map may reach `use_backend` by a variable."""
+    parts = {name.removeprefix(rule.prefix).removesuffix(rule.suffix) for rule in rules for name in backends}
+    names = (name.encode(errors="surrogateescape") for name in {*backends, *parts})
+    values = b"|".join(re.escape(name) for name in names if name in content)
+    return bool(values and re.search(rb"(?m)^(?!#)[ \t]*\S+[ \t]+(?:%s)[ \t\r]*$" % values, content))

@@ -10,7 +10,7 @@
 | the tables of `stick` rules | HAProxy's `peers`, in neither step | keeps them | `config_text/kept_tables` |
 | their marks, such as `gpc0` | with the table, until a rule that writes them is edited | drops them | `tables` |
 | their clients of a static server | with the table, until that server is deleted | keeps them | `tables` |
-| the run-time entries of lists and maps | the runtime API, after the reload | drops them | `lists/run_time_entries` |
+| the run-time entries of lists and maps | a Lua script, for this reload alone | drops them | `lists/run_time_entries` |
 | counters | `stats-file` | keeps them | `counters` |
 
 A member's state is in its line: see `reconcile/manual`. The replacement of a container has `takeover` instead.
@@ -32,7 +32,7 @@ from rosterd.proxy.kept.reload_facts import ReloadFacts
 from rosterd.proxy.kept.servers import LastState, ReloadContext, kept_servers
 from rosterd.proxy.kept.tables import Ending, end_after, kept_tables
 from rosterd.proxy.kept.undone_edits import EndedByEdits
-from rosterd.proxy.lists.run_time_entries import ReadEntries, RunTimeEntries
+from rosterd.proxy.lists.run_time_entries import GiveEntries, RunTimeEntries
 from rosterd.proxy.reload import Master, ReloadProof
 from rosterd.proxy.runtime_api.master import Processes
 
@@ -43,20 +43,23 @@ class Kept:
 
     servers: LastState
     tables: Ending
-    entries: ReadEntries | None
+    give_entries: GiveEntries | None
 
 
 class KeptState:
     """Serves one reload at a time."""
 
     def __init__(self, master: Master, file: ConfigFile, clock: Callable[[], float]) -> None:
-        self.entries: RunTimeEntries | None = None
-        """Set by the loop, which has the runtime socket."""
+        self._entries: RunTimeEntries | None = None
         self.lookups = NameLookups()
         self._master = master
         self._file = file
         self._clock = clock
         self._ended: EndedByEdits = {}
+
+    def include(self, entries: RunTimeEntries) -> None:
+        """Keep run-time entries too. The loop builds their owner, since that needs the runtime socket."""
+        self._entries = entries
 
     @asynccontextmanager
     async def read_before(
@@ -67,21 +70,22 @@ class KeptState:
         The end of the block removes what was written for that reload, also if it has failed.
         """
         context = ReloadContext(running_text, facts, self.lookups, self._ended, self._clock())
-        reading: AbstractAsyncContextManager[ReadEntries | None] = nullcontext()
-        if self.entries is not None and processes.workers and not facts.from_files:
-            reading = self.entries.read_before(processes.workers[0].pid, running_text, text)
+        reading: AbstractAsyncContextManager[GiveEntries | None] = nullcontext()
+        if self._entries is not None and processes.workers:
+            pid = processes.workers[0].pid
+            reading = self._entries.over_reload(pid, running_text, text, from_files=facts.from_files)
         async with (
             kept_servers(self._master, self._file, processes, text, context) as servers,
             kept_counters(self._master, self._file, processes, text),
-            reading as entries,
+            reading as give_entries,
             # Last, since it may put a server in maintenance, which is no manual state to keep.
             kept_tables(self._master, processes, running_text, text, facts) as tables,
         ):
-            yield Kept(servers, tables, entries)
+            yield Kept(servers, tables, give_entries)
 
     async def restore_after(self, kept: Kept, proof: ReloadProof) -> None:
         """Give the proven worker what it could not read at its start. Call this within the block of `read_before`."""
         self._ended = kept.servers.ended
-        if self.entries is not None and kept.entries is not None:
-            await self.entries.restore_after(kept.entries, proof.worker_pid)
+        if kept.give_entries is not None:
+            await kept.give_entries(proof.worker_pid)
         await end_after(self._master, kept.tables, proof.worker_pid)

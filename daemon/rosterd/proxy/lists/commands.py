@@ -10,7 +10,8 @@ from typing import Final, NamedTuple
 
 from rosterd.proxy.lists.entries import MAX_LINE, Changes, Entries
 
-_LISTED: Final = re.compile(rb"(?m)^-?\d+ \((.+?)\) pattern loaded from .* curr_ver=(\d+) next_ver=\d+ entry_cnt=(\d+)")
+_LISTED: Final = re.compile(rb"\d \((.+?)\) pattern loaded from (?:file ')?\1")
+_SIZE: Final = re.compile(rb".* entry_cnt=(\d+)")
 _METHOD: Final = re.compile(rb"(?m)^type=(\S+), case=(\w+),")
 _SPECIAL: Final = re.compile(rb"[\\ \t;<]")
 _PROMPTS: Final = re.compile(rb"(?m)^(?:[>+] )+")
@@ -18,16 +19,16 @@ _IN_TREES: Final = frozenset({(b"str", b"sensitive"), (b"beg", b"sensitive")})
 """The methods, besides `ip`, by which the longest key wins. By all others, the first one does."""
 
 
-class Listed(NamedTuple):
-    """`patterns` counts each entry once for each method that matches against the list."""
+def sizes_in(reply: bytes) -> dict[str, int]:
+    """Return the lists that HAProxy has loaded from files, by its reply to `show acl` or `show map`.
 
-    version: int
-    patterns: int
-
-
-def lists_in(reply: bytes) -> dict[str, Listed]:
-    """Return the lists that HAProxy has loaded from files, by its reply to `show acl` or `show map`."""
-    return {os.fsdecode(name): Listed(int(version), int(count)) for name, version, count in _LISTED.findall(reply)}
+    A size counts each entry once for each method that matches against the list. It is 0 where hundreds of rules use
+    the list, since HAProxy then cuts its line short, even of the line break.
+    """
+    _, *names_and_rests = _LISTED.split(reply)
+    sizes = (_SIZE.match(rest) for rest in names_and_rests[1::2])
+    names = map(os.fsdecode, names_and_rests[::2])
+    return {name: int(size[1]) if size else 0 for name, size in zip(names, sizes, strict=True)}
 
 
 class Methods(NamedTuple):
@@ -71,6 +72,10 @@ class Commands:
             lines = (b"%s %s\n" % entry for entry in entries.items())
             return [b"%s <<\n%s" % (start, payload) for payload in _payloads(lines)]
         return [b"%s %s" % (start, _escaped(key)) for key in entries]
+
+    def settings(self, changes: Changes) -> list[bytes]:
+        """Return the commands that give the keys of a map their new values, if it has them."""
+        return [self.line(b"set", key, value) for key, value in changes.items() if value is not None]
 
     def deletions(self, changes: Changes) -> list[bytes]:
         return [self.line(b"del", key) for key, value in changes.items() if value is None]

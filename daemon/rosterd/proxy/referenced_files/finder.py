@@ -8,6 +8,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
+from rosterd.paths import ENTRIES_SCRIPT_SUFFIX
 from rosterd.proxy.referenced_files.references import Reference, references_in, without_copies
 from rosterd.proxy.reload import Master
 from rosterd.settings import ProxySettings
@@ -17,7 +18,8 @@ from rosterd.system.event_loop import in_thread
 class ReferenceFinder:
     def __init__(self, proxy: ProxySettings, master: Master) -> None:
         self._config_file = proxy.config_file.absolute()
-        self._own = (proxy.hosts_file, proxy.tls_dir, proxy.wait_script, proxy.auth_script, Path("/dev"))
+        scripts = proxy.wait_script, proxy.auth_script, Path(f"{self._config_file}{ENTRIES_SCRIPT_SUFFIX}")
+        self._own = (proxy.hosts_file, proxy.tls_dir, *scripts, Path("/dev"))
         self._master = master
         self._last: tuple[str, Path, Mapping[str, Reference]] | None = None
 

@@ -160,7 +160,37 @@ class Readers:
             try:
                 return await reader.run(read)
             except FilesHang:
-                self._stuck[name] = reader
-                if reader is self._shared:
-                    self._shared = self._new_reader()
+                self._note_stuck(name, reader)
                 raise
+
+    async def run_all(self, reads: Mapping[str, Callable[[], T]]) -> dict[str, T]:
+        """Return what each of these quick reads does, by its file's name. A file that hangs is left out.
+
+        They share one turn of the thread, since hundreds of turns would cost more than the reads.
+        """
+        found: dict[str, T] = {}
+        for name in reads.keys() & self._stuck.keys():
+            with suppress(FilesHang):
+                found[name] = await self.run(name, reads[name])
+        while left := {name: read for name, read in reads.items() if name not in found and name not in self._stuck}:
+            found |= await self._run_until_one_hangs(left)
+        return found
+
+    async def _run_until_one_hangs(self, reads: Mapping[str, Callable[[], T]]) -> dict[str, T]:
+        found: dict[str, T] = {}
+
+        def read_all() -> None:
+            for name, read in reads.items():
+                found[name] = read()
+
+        async with self._one_at_a_time:
+            try:
+                await self._shared.run(read_all)
+            except FilesHang:
+                self._note_stuck(next((name for name in reads if name not in found), ""), self._shared)
+        return dict(found)
+
+    def _note_stuck(self, name: str, reader: FileReader) -> None:
+        self._stuck[name] = reader
+        if reader is self._shared:
+            self._shared = self._new_reader()

@@ -14,12 +14,13 @@ from pathlib import Path
 from typing import Final
 
 from rosterd.proxy.referenced_files.references import Kind, Reference
+from rosterd.proxy.referenced_files.tracked_file import TrackedFile
 from rosterd.proxy.referenced_files.tracker import FileTracker
-from rosterd.proxy.referenced_files.versions import Version, files_of, is_same_file, state_of
+from rosterd.proxy.referenced_files.versions import Version, files_of, is_same_file
 from rosterd.system.event_loop import next_time
 from rosterd.system.file_reader import FileReader, FilesHang
 from rosterd.system.files import Stamp
-from rosterd.system.settling import OPEN_QUIET_S, FileChange, Settling
+from rosterd.system.settling import OPEN_QUIET_S, FileChange, FileState, Settling
 from rosterd.system.watcher import REPORTS_ONLY_WRITES, Watcher
 
 POLL_EVERY_S: Final = 1.0
@@ -30,6 +31,8 @@ WRITER_PATIENCE_S: Final = 300.0 if REPORTS_ONLY_WRITES else OPEN_QUIET_S
 RESTLESS_WRITES: Final = 3
 RESTLESS_WITHIN_S: Final = 10.0
 """A file that was rewritten in place so often within this time may be again at any moment. Appends do not count."""
+
+_NEW: Final = frozenset({FileChange.CREATED, FileChange.REPLACED, FileChange.GONE})
 
 
 class _WatchedFile:
@@ -66,6 +69,7 @@ class FileWatch:
         self._tracker = tracker
         self._clock = clock
         self._files: dict[str, _WatchedFile] = {}
+        self._by_path: dict[Path, list[_WatchedFile]] = {}
         self._follower = FileReader()
         self._must_follow = False
         self._noted = asyncio.Event()
@@ -82,6 +86,11 @@ class FileWatch:
         now = self._clock()
         restless = {name: file.settling for name, file in self._files.items() if file.is_restless(now)}
         return [name for name, settling in restless.items() if settling.is_under_way and not settling.has_writer]
+
+    @property
+    def is_any_list_changing(self) -> bool:
+        """Whether a list has a change that is not read yet."""
+        return any(file.settling.is_under_way and file.reference.kind is Kind.LIST for file in self._files.values())
 
     def update(self) -> None:
         """Follow a change of the tracker's files, or of whether they are to be watched."""
@@ -108,36 +117,43 @@ class FileWatch:
         return {**tracker.awaited, **tracker.references} if tracker.is_watching else {}
 
     def _note(self, path: Path, change: FileChange) -> None:
-        for file in self._files.values():
+        for file in (*self._by_path.get(path, ()), *self._by_path.get(path.parent, ())):
             if file.is_concerned_by(path):
                 had_writer = file.settling.has_writer
                 file.settling.note(file.reference.path, change, self._clock())
                 if not (had_writer and file.settling.has_writer):  # a large file is written in thousands of steps
                     self._noted.set()
-        self._note_writers()
+                if change is not FileChange.WRITTEN:
+                    self._tracker.note([file.reference.name], partial(TrackedFile.touched, is_replaced=change in _NEW))
+                self._note_writer(file)
 
-    def _note_writers(self) -> None:
-        now = self._clock()
-        busy = (name for name, file in self._files.items() if file.settling.has_writer or file.is_restless(now))
-        self._tracker.being_written = frozenset(busy)
+    def _note_writer(self, file: _WatchedFile) -> None:
+        name = file.reference.name
+        is_at_work = file.settling.has_writer or file.is_restless(self._clock())
+        if (tracked := self._tracker.files.get(name)) and tracked.disk.is_being_written != is_at_work:
+            self._tracker.note([name], partial(TrackedFile.with_writer, is_at_work=is_at_work))
 
     async def _poll(self, watcher: Watcher, on_change: Callable[[str], object]) -> None:
         self._take_wanted()
         if self._must_follow or not watcher.is_complete:
             await self._follow(watcher)
         has_changes = False
+        states = await self._tracker.disk.states_of(file.reference for file in self._files.values())
         for name, file in self._files.items():
-            before = self._tracker.versions.get(name)
-            await self._read_if_complete(file)
-            if self._tracker.versions.get(name) != before:
+            before = self._version_of(name)
+            await self._read_if_complete(file, states.get(name))
+            self._note_writer(file)
+            if self._version_of(name) != before:
                 has_changes = self._must_follow = True
-                self._note_writers()
                 on_change(name)
-        self._note_writers()
         if self._must_follow:
             await self._follow(watcher)
         if has_changes:
             await self._tracker.prune()
+
+    def _version_of(self, name: str) -> Version | None:
+        tracked = self._tracker.files.get(name)
+        return tracked.disk.version if tracked else None
 
     def _take_wanted(self) -> None:
         known = self._files
@@ -152,29 +168,33 @@ class FileWatch:
         self._must_follow = False
         files = []
         for name, file in self._files.items():
-            version = self._tracker.versions.get(name)
+            version = self._version_of(name)
             if file.reference.kind is not Kind.LUA_PATH and not (version and version.obstacle):
                 files.append(file)
 
         def follow() -> None:
+            by_path: dict[Path, list[_WatchedFile]] = {}
             for file in files:
                 if not file.reference.path.is_dir():
                     file.paths = frozenset(files_of(file.reference))
+                for path in file.paths:
+                    by_path.setdefault(path, []).append(file)
+            self._by_path = by_path
             watcher.follow(path for file in files for path in file.paths)
 
         with suppress(FilesHang, OSError):  # polling goes on
             await self._follower.run(follow)
 
-    async def _read_if_complete(self, file: _WatchedFile) -> None:
+    async def _read_if_complete(self, file: _WatchedFile, state: FileState | None) -> None:
+        """Read a file that has changed, unless its writer is at work. It has no `state` if it hangs."""
         tracker = self._tracker
         reference = file.reference
+        name = reference.name
         settling = file.settling
-        try:
-            state = await tracker.readers.run(reference.name, partial(state_of, reference))
-        except FilesHang:
-            await tracker.read(reference, lambda _: False)  # it fails at once, and notes that
+        if state is None:
+            await tracker.read(name, lambda _: False)  # it fails at once, and notes that
             return
-        known = tracker.versions.get(reference.name)
+        known = self._version_of(name)
         if known is not None and state.size < known.size:
             file.was_truncated = True
         if state.stamp != file.polled_stamp:
@@ -186,10 +206,10 @@ class FileWatch:
         is_unread = known is None or known.stamp != state.stamp or bool(known.obstacle)
         if not is_unread or (settling.is_under_way and not is_complete):
             return
-        if not await tracker.read(reference, lambda version: version.stamp == state.stamp and not settling.has_writer):
+        if not await tracker.read(name, lambda version: version.stamp == state.stamp and not settling.has_writer):
             settling.note(reference.path, FileChange.TOUCHED, self._clock())
         elif known is not None:
-            file.note_version(known, tracker.versions.get(reference.name, known), self._clock())
+            file.note_version(known, self._version_of(name) or known, self._clock())
 
     async def _wait(self) -> None:
         now = self._clock()

@@ -246,7 +246,7 @@ class ConfigWriter:
         try:
             await self._installer.follow(config)
         except ConfigRefused as error:
-            self._referenced.reject_changed(str(error), at_start=False)
+            self._installer.rejections.reject_changed(str(error), at_start=False)
         except ProxyError as error:
             log.warning("file.backup_failed", error=str(error), effect="changed files are checked by the next reload")
         on_done(self._clock() - began_at)
