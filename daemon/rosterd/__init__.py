@@ -1,3 +1,3 @@
 """rosterd keeps HAProxy in step with a Serf cluster."""
 
-__version__ = "0.13.0"
+__version__ = "0.14.0"

@@ -1,7 +1,7 @@
 ---
 namespace: rosterd
 name: fleet
-version: 0.13.0
+version: 0.14.0
 readme: README.md
 authors: [the authors of rosterd]
 description: Installs rosterd's Debian packages on balancers and machines, and applies edits without an outage
