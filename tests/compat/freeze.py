@@ -5,6 +5,7 @@
 writes frozen/COMMIT. It needs root, a running engine and `make images`. Never edit a record, or a project.
 
 `shop` has a usual history. `wiki` has each `x-rosterd` key of a service, snapshots, and a host that is lost.
+`vault` has private files of root.
 """
 
 import base64
@@ -19,7 +20,7 @@ import docker
 from testbed.containers.lab import open_lab
 from testbed.containers.released import images_of, rosterctl_of
 from testbed.polling import until
-from tests.compat.frozen_engine import CHECKOUT, FROZEN, HISTORY
+from tests.compat.frozen_engine import CHECKOUT, FROZEN, HISTORY, check_out_vault
 from tests.compat.releases import install
 from tests.e2e.laptop import Checkout, Laptop
 from tests.e2e.readme import until_served, usual_images
@@ -194,9 +195,11 @@ def freeze(commit):
         as_ada = f"GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=user.name GIT_CONFIG_VALUE_0=Ada {rosterctl_of(release)}"
         shop = Checkout(laptop, shutil.copytree(FROZEN / "project", laptop.home / "shop"), as_ada)
         wiki = Checkout(laptop, shutil.copytree(FROZEN / "wiki", laptop.home / "wiki"), as_ada)
+        vault = Checkout(laptop, check_out_vault(laptop.home / "vault"), as_ada)
         records = {
             "compose.json": release.python("-c", READ_PROJECT, shop.folder / "compose.yaml"),
             "wiki-compose.json": release.python("-c", READ_PROJECT, wiki.folder / "compose.yaml"),
+            "vault-compose.json": release.python("-c", READ_PROJECT, vault.folder / "compose.yaml"),
         }
         make_releases(laptop, shop)
         records["history.json"] = web1.run(f"cat {HISTORY}")
@@ -207,8 +210,9 @@ def freeze(commit):
         web2.kill()
         until_served(lab, web1, 1, "static.example.org")
         deploy_wiki(laptop, wiki, "my-app")
-        records |= {f"{host.name}.jsonl": engine_of(host) for host in (laptop.host, web1)}
         records["lock.json"] = lock_messages((laptop.home / "web1").read_text())
+        vault.run("deploy --watch 0 --yes")
+        records |= {f"{host.name}.jsonl": engine_of(host) for host in (laptop.host, web1)}
         records |= own_files_of(web1)
     for name, text in records.items():
         (FROZEN / commit / name).parent.mkdir(parents=True, exist_ok=True)

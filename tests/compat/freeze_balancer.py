@@ -2,12 +2,14 @@
 
     python -m tests.compat.freeze_balancer COMMIT
 
-adds them to frozen/COMMIT, with a recording, and the files of a member that has an exact name. It needs root, and no
-engine. Never edit a record.
+adds them to frozen/COMMIT, with a recording, the copies of lists, the files of `rosterd apply`, and those of a member
+that has an exact name or tags from Ansible. It needs root and Ansible, and no engine. Never edit a record.
 """
 
 import json
 import os
+import shutil
+import subprocess
 import sys
 import tempfile
 from base64 import b64encode
@@ -17,6 +19,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 from rosterd_node.member.membership import NAME_LOST, SETTINGS
+from testbed.balancer import replace
 from testbed.loopback import GOSSIP_PORT, RPC_PORT, free_address
 from testbed.polling import until
 from testbed.receivers import webhook
@@ -26,7 +29,9 @@ from tests.compat.frozen_engine import FROZEN
 from tests.compat.releases import ShippedBalancer, install, output_of
 from tests.support.balancer_agent import balancer_agent, members_of
 from tests.support.clean_environment import clean_environment
+from tests.support.local_fleet import local_fleet
 from tests.support.node_machine import KEY, node_machine
+from tests.support.own_file import HEAD, backend
 
 ROTATED_KEY = b64encode(b"the key after a rotation".ljust(32)).decode()
 PREPARE_CONTAINER = "import json, sys; from rosterd_node import container; container.prepare(json.loads(sys.argv[1]))"
@@ -50,6 +55,32 @@ WITH_OWN_SERVER = """{% extends "rosterd:shipped" %}
     server sorry 127.0.0.1:9 backup
 {% endblock %}
 """
+WITH_STICK_RULE = """{% extends "rosterd:shipped" %}
+{% block global %}
+    server-state-file /nonexistent/own-state
+{% endblock %}
+{% block sections %}
+backend sticky
+    stick-table type ip size 10
+    stick on src
+    server static 127.0.0.1:9
+{% endblock %}
+"""
+# The name of a copy depends on the name that the template has for its file, so that has no folder.
+WITH_LISTS = """{% extends "rosterd:shipped" %}
+{% block global %}
+    default-path config
+{% endblock %}
+{% block frontend %}
+    http-request deny if { path -f blocked.lst }
+    http-request return status 200 hdr x-owner %[path,map(owners.map,nobody)] if { path_beg /owned/ }
+    http-request deny if { src -f banned.lst }
+{% endblock %}
+"""
+LISTS = {"blocked.lst": "# paths\n/first\n", "owners.map": "/owned/a ada\n", "banned.lst": "192.0.2.1\n"}
+EDITED_LISTS = {"blocked.lst": "# paths\n/second\n", "owners.map": "/owned/a grace\n/owned/b two words\n"}
+STATE_DIR = "/var/lib/rosterd"
+TAGS_OF_ANSIBLE = Path("/var/lib/rosterd-ansible/tags")
 
 
 def record_messages(release, folder):
@@ -133,7 +164,7 @@ def record_manual_states(release, folder):
             leave_with_state(balancer, web)
         balancer.wait_converged()
         assert balancer.daemon.end() == 0
-    config = balancer.haproxy.config.read_text().replace(str(folder), "/var/lib/rosterd")
+    config = balancer.haproxy.config.read_text().replace(str(folder), STATE_DIR)
     return {
         "manual-states.json": (folder / "manual-states.json").read_text(),
         "haproxy.cfg": config.replace(str(release.tree), "/opt/rosterd"),
@@ -232,7 +263,7 @@ def record_away_servers(release, folder):
             balancer.until(is_written, "the file")
             recording = balancer.succeed(release, "record", "-")
             assert balancer.daemon.end() == 0
-    recording = recording.replace(str(folder), "/var/lib/rosterd").replace(str(release.tree), "/opt/rosterd")
+    recording = recording.replace(str(folder), STATE_DIR).replace(str(release.tree), "/opt/rosterd")
     return {"manual-states-away.json": file.read_text(), "recording": recording}
 
 
@@ -252,6 +283,114 @@ def record_generated_file(release, folder):
         balancer.daemon.wait_event("config_file.edit_overwritten")
         assert balancer.daemon.end() == 0
     return {"generated.cfg": config.read_text(), "generated.cfg.edited": Path(f"{config}.edited").read_text()}
+
+
+def record_kept_tables(release, folder):
+    """The generated file with rosterd's `peers`, and with a `server-state-file` that rosterd has replaced."""
+    with ShippedBalancer(folder, release) as balancer:
+        balancer.edit_template(WITH_STICK_RULE)
+        balancer.start()
+        balancer.wait_converged()
+        assert balancer.daemon.end() == 0
+    return {"generated-with-peers.cfg": balancer.haproxy.config.read_text()}
+
+
+def write_files(folder, texts):
+    for name, text in texts.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        replace(folder / name, text)
+
+
+def start_with_edited_lists(balancer):
+    """Start with LISTS, and apply EDITED_LISTS without a reload."""
+    write_files(balancer.directory, LISTS)
+    balancer.edit_template(WITH_LISTS)
+    balancer.start()
+    balancer.wait_served(balancer.add_web())
+    worker = balancer.known_worker
+    write_files(balancer.directory, EDITED_LISTS)
+    for name in EDITED_LISTS:
+        balancer.daemon.wait_event("list.updated", file=name)
+    balancer.wait_converged()
+    assert balancer.known_worker == worker
+
+
+def record_lists(release, folder):
+    """A list and a map have been edited without a reload. HAProxy rejects an edit of another list."""
+    with ShippedBalancer(folder, release) as balancer:
+        start_with_edited_lists(balancer)
+        replace(folder / "banned.lst", "192.0.2.1/33\n")
+        balancer.daemon.wait_event("file.rejected", within=120)
+        balancer.until(lambda: "#copy " in balancer.haproxy.config.read_text(), "the copy in the file")
+        assert balancer.daemon.end() == 0
+    files = balancer.template, folder / "loaded-files.json", *folder.glob("haproxy.cfg.copies/*")
+    texts = {file.relative_to(folder): file.read_text() for file in (*files, *map(folder.joinpath, LISTS))}
+    config = balancer.haproxy.config.read_text().replace(str(folder), STATE_DIR)
+    texts["haproxy.cfg"] = config.replace(str(release.tree), "/opt/rosterd")
+    return {f"lists/{name}": text for name, text in texts.items()}
+
+
+def settings_in_own_folder(balancer):
+    """Move the settings and the template to a folder like /etc/rosterd, and return it."""
+    etc = balancer.directory / "etc"
+    etc.mkdir()
+    balancer.daemon.settings_file.rename(etc / balancer.daemon.settings_file.name)
+    balancer.daemon.directory = etc
+    balancer.template = balancer.template.rename(etc / balancer.template.name)
+    balancer.daemon.environ["ROSTERD_PROXY__TEMPLATE_FILE"] = str(balancer.template)
+    return etc
+
+
+def record_applied_folder(release, folder):
+    """The second run has deleted `lists/deleted.lst`, and has left `pages/left.html`, whose whole folder it lacked.
+
+    The third was killed before its verdict. It has changed the health check, and renamed a private key.
+    """
+    public, private = folder / "public", folder / "private"
+    with ShippedBalancer(folder, release) as balancer:
+        etc = settings_in_own_folder(balancer)
+        template = HEAD + backend("nodes", "option httpchk GET /check", options="check inter 1s")
+        balancer.edit_template(template)
+        shutil.copytree(etc, public)
+        balancer.start()
+        balancer.wait_served(balancer.add_web(name="web1"))
+        arguments = "apply", public, "--private", private, "--settings", balancer.daemon.settings_file
+        command, environ = [*release.program, *arguments], os.environ | balancer.daemon.environ | {"SUDO_USER": "ada"}
+
+        write_files(public, {name: f"{name}\n" for name in ("lists/kept.lst", "lists/deleted.lst", "pages/left.html")})
+        write_files(private, {"keys/old": "the old key\n"})
+        output_of(*command, env=environ)
+        (public / "lists/deleted.lst").unlink()
+        shutil.rmtree(public / "pages")
+        output_of(*command, env=environ)
+
+        (private / "keys/old").rename(private / "keys/new")
+        replace(public / balancer.template.name, template.replace("/check", "/hold").replace("inter 1s", "inter 1h"))
+        mark = balancer.daemon.mark()
+        with subprocess.Popen(command, env=environ) as process:
+            balancer.daemon.wait_event("proxy.reloaded", mark)
+            process.kill()
+        assert balancer.daemon.end() == 0
+    files = {
+        str(path.relative_to(folder)): {
+            "mode": f"{path.stat().st_mode & 0o777:o}",
+            "text": path.read_text().replace(str(folder), STATE_DIR) if path.is_file() else None,
+        }
+        for top in (etc, folder / ".etc.apply")
+        for path in sorted((top, *top.rglob("*")))
+        if path.suffix != ".log"
+    }
+    return {"applied-folder.json": json.dumps(files, indent=1) + "\n"}
+
+
+def record_tags_of_ansible(release, folder):
+    """The role has set `rack` and `state`."""
+    with patch.dict(os.environ, release.environ), local_fleet(folder) as fleet:
+        shutil.rmtree(fleet.home / "roles")
+        shutil.copytree(release.tree / "examples/ansible/roles", fleet.home / "roles")
+        web = fleet.add("web1", rack="r1", state="ready")
+        fleet.run("--limit=web")
+        return {"ansible-tags": web.path(TAGS_OF_ANSIBLE).read_text()}
 
 
 def record_guard(release, folder):
@@ -325,6 +464,10 @@ RECORDS = (
     record_away_servers,
     record_late_name,
     record_generated_file,
+    record_kept_tables,
+    record_lists,
+    record_applied_folder,
+    record_tags_of_ansible,
     record_guard,
     record_exact_name,
     record_keyring,
@@ -337,6 +480,7 @@ def freeze(commit):
         (FROZEN / commit).mkdir(exist_ok=True)
         for record in RECORDS:
             for name, text in record(release, Path(tempfile.mkdtemp(dir=temporary))).items():
+                (FROZEN / commit / name).parent.mkdir(parents=True, exist_ok=True)
                 (FROZEN / commit / name).write_text(text, "utf-8")
 
 

@@ -3,6 +3,7 @@
 import base64
 import io
 import json
+import shutil
 import socketserver
 import tarfile
 import threading
@@ -18,6 +19,14 @@ CHECKOUT = "/home/ada/shop"
 """In a record, this stands for the project's folder."""
 HISTORY = "/var/lib/rosterctl/projects/shop/history.json"
 GO_DIRECTORY_MODE = 1 << 31
+
+
+def check_out_vault(folder):
+    """Copy that project, and make its files private, which git does not store."""
+    shutil.copytree(FROZEN / "vault", folder)
+    for name, mode in {"signer.conf": 0o600, "counter.txt": 0o600, "keys": 0o700, "keys/first.txt": 0o644}.items():
+        (folder / name).chmod(mode)
+    return folder
 
 
 class Record:

@@ -5,7 +5,7 @@ import pytest
 from tests.compat.everyday import on_balancer, on_node, recorded_codes
 from tests.compat.releases import PRESENT
 
-WITHDRAWN = {"running: rosterd guard release", "stopped: rosterd guard release"}
+WITHDRAWN = ()
 """Commands that are gone on purpose. The changelog names each."""
 
 CODES = {step: code for step, code in recorded_codes().items() if step not in WITHDRAWN}

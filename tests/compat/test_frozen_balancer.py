@@ -26,7 +26,7 @@ from testbed.receivers import webhook
 from testbed.serf_agent import SerfAgent
 from tests.compat.freeze_balancer import PREPARE_CONTAINER, ROTATED_KEY, WITH_OWN_SERVER, container_environ
 from tests.compat.frozen_engine import FROZEN, lost_in
-from tests.compat.releases import LAST, V0_8, V0_9, V0_10, V0_11, V0_12, since
+from tests.compat.releases import LAST, V0_8, V0_9, V0_10, V0_11, V0_12, V0_13, since
 from tests.support.balancer_agent import balancer_agent, members_of
 from tests.support.node_machine import KEY
 
@@ -36,6 +36,7 @@ MEMBERS = {
     V0_10: {"lb-08f008": "127.77.106.4:7946", "web1": "127.77.106.5:7946"},
     V0_11: {"lb-1f5716": "127.77.28.4:7946", "web1": "127.77.28.5:7946"},
     V0_12: {"lb-951fee": "127.77.82.4:7946", "web1": "127.77.82.5:7946"},
+    V0_13: {"lb-47a3fc": "127.77.190.4:7946", "web1": "127.77.190.5:7946"},
 }
 
 each_record = pytest.mark.parametrize("commit", since(V0_8))
@@ -230,8 +231,14 @@ def test_daemon_looks_up_the_name_that_a_replacement_has_left_to_it(tmp_path, co
 # --- What 0.12.0 has added --------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("commit", since(V0_12))
-@pytest.mark.parametrize(("name", "is_edit"), [("generated.cfg", False), ("generated.cfg.edited", True)])
+@pytest.mark.parametrize(
+    ("commit", "name", "is_edit"),
+    [
+        *((commit, "generated.cfg", False) for commit in since(V0_12)),
+        *((commit, "generated.cfg.edited", True) for commit in since(V0_12)),
+        *((commit, "generated-with-peers.cfg", False) for commit in since(V0_13)),
+    ],
+)
 @pytest.mark.stored_data
 def test_notice_tells_a_generated_file_from_an_edited_one(tmp_path, commit, name, is_edit):
     kept = tmp_path / "haproxy.cfg.edited"

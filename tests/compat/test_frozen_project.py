@@ -17,6 +17,7 @@ from rosterd_ctl.planning.restart import restart_request
 from rosterd_ctl.planning.rollback import rollback_target
 from rosterd_ctl.project.checkout import Checkout, Selection
 from rosterd_ctl.project.kinds import build_project
+from rosterd_ctl.project.ownership import closed_by_root, with_owners
 from rosterd_ctl.project.sources import Sources
 from rosterd_ctl.remote import local_images
 from rosterd_ctl.remote.engine import connect
@@ -27,8 +28,8 @@ from rosterd_ctl.state.history import Outcome
 from rosterd_ctl.state.history_format import parse_history, text_of
 from rosterd_ctl.state.survey import survey
 from rosterd_node.hosts.config import read_stored
-from tests.compat.frozen_engine import CHECKOUT, FROZEN, Record, content_of, frozen_engine, lost_in
-from tests.compat.releases import LAST, PRESENT, V0_5, V0_6, V0_8, V0_9, since
+from tests.compat.frozen_engine import CHECKOUT, FROZEN, Record, check_out_vault, content_of, frozen_engine, lost_in
+from tests.compat.releases import LAST, PRESENT, V0_5, V0_6, V0_8, V0_9, V0_13, since
 from tests.support.plans import CheckedPlan
 
 pytestmark = pytest.mark.stored_data
@@ -278,3 +279,33 @@ def test_kept_logs_are_printed_whole(tmp_path, record, engines, number, version)
     assert f"starting version {version} \N{CHECK MARK}" in done.stdout
     for line, printed in zip(sorted(kept), done.stdout.splitlines(), strict=True):
         assert printed.endswith(line.partition(" ")[2])
+
+
+# --- What 0.13.0 has added --------------------------------------------------------------------------------------------
+
+with_the_vault = pytest.mark.parametrize("record", since(V0_13), indirect=True)
+
+
+@with_the_vault
+def test_ledger_keeps_when_containers_have_first_served(record):
+    content = wiki_file(record, "ledger.json")
+    assert ledger.parse_ledger(content, "the record").served_at == json.loads(content)["served_at"] != {}
+
+
+@with_the_vault
+def test_private_files_of_root_stay_closed_and_are_no_change(tmp_path, record, engines):
+    with connect(engines["web1"]) as engine:
+        seen = survey([member_at("ssh://web1", engine)], "vault")
+    stored = content_of(Record(record / "web1.jsonl").files["/var/lib/rosterctl/projects/vault/history.json"])
+    assert json.loads(text_of(seen.history)) == json.loads(stored)
+    closed = closed_by_root(seen.history.services["signer"])
+    assert {target for target, _ in closed} == {"/etc/signer.conf", "/keys", "/counter.txt"}
+
+    output = tmp_path / "compose.json"
+    output.write_text((record / "vault-compose.json").read_text().replace("/home/ada/vault", CHECKOUT))
+    request = request_of(output, check_out_vault(tmp_path / "vault"), engines)
+    project = with_owners(request.project, lambda _: (0, 0), lambda *_: False)
+    plan = CheckedPlan(replace(request, project=project), seen.states, seen.history)
+    assert steps_of(plan) == []
+    assert plan.is_empty
+    assert not plan.questions

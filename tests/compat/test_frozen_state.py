@@ -15,7 +15,7 @@ from rosterd.serf.missing_search import MissingSearch
 from rosterd.system.state_writer import StateWriters
 from rosterd_node.hosts import config, twins
 from tests.compat.frozen_engine import FROZEN
-from tests.compat.releases import V0_7, V0_8, V0_9, V0_10, V0_11, V0_12, since
+from tests.compat.releases import V0_7, V0_8, V0_9, V0_10, V0_11, V0_12, V0_13, since
 
 pytestmark = pytest.mark.stored_data
 
@@ -43,6 +43,10 @@ ADMISSIONS = {
     V0_12: {
         "web1": twins.Admission(number=1799160161, address="10.213.68.11"),
         "web2": twins.Admission(number=1799160180, address="10.213.68.12"),
+    },
+    V0_13: {
+        "web1": twins.Admission(number=1799443066, address="10.213.207.11"),
+        "web2": twins.Admission(number=1799443071, address="10.213.207.12"),
     },
 }
 

@@ -27,14 +27,8 @@ def paths(value, path=""):
     return {path}
 
 
-WITHDRAWN = re.compile(
-    r"^rosterd_problems .*'wrong port'"
-    r"|^rosterd_(agent_stale_seconds|edit_rejected|file_lags|proxy_old_workers|proxy_up|servers_held) "
-    r"|^rosterd_(turns_failed|wake_to_applied_seconds|wakeups)_"
-    r"|\('transition', 'lost'\)|\('reason', 'command_refused'\)"
-    r"|^/v1/status\.(proxy\b|wrong_ports\b|file\.level$|agent\.stale_s$|services\.servers\.(held|by_hand)$)|\.since_s$"
-)
-"""Fields and series that are gone on purpose. The changelog names each."""
+WITHDRAWN = ()
+"""Patterns of the fields and series that are gone on purpose. The changelog names each."""
 
 
 def served(balancer):
@@ -142,7 +136,8 @@ def test_no_request_fails_and_no_file_is_edited_in_upgrade_and_rollback(tmp_path
             check_serving()
             check_old_names(balancer, commit, mark, was_noted)
             if commit == LAST:
-                assert sorted(each for each in offered - served(balancer) if not WITHDRAWN.search(each)) == []
+                lost = offered - served(balancer)
+                assert sorted(each for each in lost if not any(re.search(gone, each) for gone in WITHDRAWN)) == []
                 check_old_commands(balancer, release, nodes[0])
                 check_recording(balancer, PRESENT, release)
 

@@ -21,12 +21,12 @@ from testbed.containers.hosts import attempt, run
 from testbed.containers.lab import needs_lab
 from testbed.polling import until
 from tests.compat.frozen_engine import FROZEN, Record, content_of
-from tests.compat.releases import V0_6, V0_7, V0_8, V0_9, V0_10, V0_11, V0_12, since, sparing
+from tests.compat.releases import V0_6, V0_7, V0_8, V0_9, V0_10, V0_11, V0_12, V0_13, since, sparing
 
 pytestmark = [needs_lab, pytest.mark.usefixtures("images"), pytest.mark.stored_data]
 
 IMAGE = "rosterd-registrar"
-STARTS = {V0_6: V0_6, V0_7: V0_6, V0_8: V0_8, V0_9: V0_9, V0_10: V0_10, V0_11: V0_11, V0_12: V0_12}
+STARTS = {V0_6: V0_6, V0_7: V0_6, V0_8: V0_8, V0_9: V0_9, V0_10: V0_10, V0_11: V0_11, V0_12: V0_12, V0_13: V0_13}
 """The record with each release's command and greeting. That of 0.7.0 has those of `rosterctl snapshots` instead."""
 FOLDER, VOLUME = "/var/lib/rosterctl/projects/wiki", "wiki_data"
 

@@ -152,7 +152,7 @@ def test_cluster_of_a_release_is_taken_over_upgraded_and_restored(lab: Lab, tmp_
         if commit == LAST:
             use_new_client_with_old_hosts(cluster)
         else:
-            assert "older than 0.12.0" in cluster.new.run("restart app", 2)
+            assert "older than 0.13.0" in cluster.new.run("restart app", 2)
         if journal:
             journal.store()
             if commit == LAST:

@@ -1,7 +1,12 @@
 """The order of site.yml, with real Ansible, agents and HAProxy on this host. tests/machines has the rest."""
 
+import shutil
+
 import pytest
 
+from tests.compat.freeze_balancer import TAGS_OF_ANSIBLE
+from tests.compat.frozen_engine import FROZEN
+from tests.compat.releases import V0_13, since, sparing
 from tests.support.local_fleet import backend_of, local_fleet
 
 TEMPLATE = "haproxy.cfg.j2"
@@ -47,6 +52,16 @@ def test_mistyped_tag_stops_at_the_first_machine_and_its_revert_repairs(fleet):
     fleet.run("--limit=web1,web2")
     assert {"own=1", "state=ready"} <= set(webs[0].run("tag").split())
     assert ["port.nodes" in web.run("tag") for web in webs[:2]] == [False, True]
+
+
+@pytest.mark.parametrize("commit", sparing(since(V0_13), also=V0_13))
+@pytest.mark.stored_data
+def test_tag_that_a_release_has_set_goes_once_the_inventory_lacks_it(fleet, commit):
+    web = fleet.add("web1")
+    web.join(fleet.balancer, "--name=web1", "--tag=own=1", "--tag=rack=r1", "--tag=state=ready")
+    shutil.copy(FROZEN / commit / "ansible-tags", web.path(TAGS_OF_ANSIBLE))
+    fleet.run("--limit=web")
+    assert set(web.run("tag").split()) & {"own=1", "rack=r1", "state=ready"} == {"own=1", "state=ready"}
 
 
 def test_balancer_that_is_down_stops_the_run_before_any_machine(fleet):

@@ -41,7 +41,7 @@ from rosterd_node.lock import swap
 
 AGENT: Final = "rosterd-agent"
 BALANCER: Final = "rosterd-balancer"
-OLDEST_PEER: Final = (0, 12, 0)
+OLDEST_PEER: Final = (0, 13, 0)
 """The last release. `setup` upgrades any other."""
 _VERSION_LABEL: Final = "org.opencontainers.image.version"
 _NO_NETWORK_LEFT: Final = ("non-overlapping IPv4 address pool", "address pools have been fully subnetted")

@@ -296,11 +296,11 @@ def test_a_host_before_the_last_release_is_refused_until_it_is_upgraded(world, c
     world.build()
     ends(world.deploy(), 0)
     world.build()
-    world.web2.version = "0.11.0"
-    history = world.history()
-    ends(command(world), 2, "web2 is older than 0.12.0", "`rosterctl setup`")
-    assert (world.history(), world.served()) == (history, {"app2"})
     world.web2.version = "0.12.0"
+    history = world.history()
+    ends(command(world), 2, "web2 is older than 0.13.0", "`rosterctl setup`")
+    assert (world.history(), world.served()) == (history, {"app2"})
+    world.web2.version = "0.13.0"
     ends(command(world), 0)
 
 
@@ -309,4 +309,4 @@ def test_a_host_without_a_version_in_its_label_is_judged_by_its_lock(world, monk
     world.web1.version = world.web2.version = version
     ends(world.restart(), 0)
     monkeypatch.setattr(protocol, "VERSION", 1)
-    ends(world.restart(), 2, "is older than 0.12.0", "`rosterctl setup`")
+    ends(world.restart(), 2, "is older than 0.13.0", "`rosterctl setup`")
