@@ -10,8 +10,7 @@ from typing import Final, NamedTuple
 
 from rosterd.proxy.lists.entries import MAX_LINE, Changes, Entries
 
-_LISTED: Final = re.compile(rb"\d \((.+?)\) pattern loaded from (?:file ')?\1")
-_SIZE: Final = re.compile(rb".* entry_cnt=(\d+)")
+_LISTED: Final = re.compile(rb"(?m)^-?\d+ \((.+?)\) pattern loaded from .* entry_cnt=(\d+)")
 _METHOD: Final = re.compile(rb"(?m)^type=(\S+), case=(\w+),")
 _SPECIAL: Final = re.compile(rb"[\\ \t;<]")
 _PROMPTS: Final = re.compile(rb"(?m)^(?:[>+] )+")
@@ -22,13 +21,10 @@ _IN_TREES: Final = frozenset({(b"str", b"sensitive"), (b"beg", b"sensitive")})
 def sizes_in(reply: bytes) -> dict[str, int]:
     """Return the lists that HAProxy has loaded from files, by its reply to `show acl` or `show map`.
 
-    A size counts each entry once for each method that matches against the list. It is 0 where hundreds of rules use
-    the list, since HAProxy then cuts its line short, even of the line break.
+    A size counts each entry once for each method that matches against the list. HAProxy leaves out a list that hundreds
+    of rules use, since its line would name them all.
     """
-    _, *names_and_rests = _LISTED.split(reply)
-    sizes = (_SIZE.match(rest) for rest in names_and_rests[1::2])
-    names = map(os.fsdecode, names_and_rests[::2])
-    return {name: int(size[1]) if size else 0 for name, size in zip(names, sizes, strict=True)}
+    return {os.fsdecode(name): int(size) for name, size in _LISTED.findall(reply)}
 
 
 class Methods(NamedTuple):
