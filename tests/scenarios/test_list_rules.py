@@ -252,6 +252,11 @@ def test_entries_outlast_restarts_but_not_ten_minutes_without_haproxy(site):
         pass
     assert site.listed() == {BANNED, OTHER, "192.0.2.4"}
 
+    site.tool("add", OTHER)  # the tool restores its bans too
+    site.until(lambda: site.haproxy.ask(f"show acl {site.denied}").count(OTHER) == 1, "one entry for the ban")
+    site.tool("del", OTHER)
+    site.wait_count(2)
+
     with reboot():
         stored = json.loads(site.store.read_text())
         stored["lists"][str(site.denied)]["seen_at"] -= 700

@@ -52,6 +52,7 @@ class FollowedList:
         self._looks = deque([(-math.inf, ledger)])
         self._repeats: dict[bytes, int] | None = None
         self._added_again: set[bytes] = set()
+        self._restored: set[bytes] = set()
         self._lifted_at: dict[bytes, float] = {}
 
     @classmethod
@@ -162,6 +163,7 @@ class FollowedList:
             version = await live.prepare(entries.with_changes(file, ledger.changes), self.shown)
             reply = await session.ask([live.commit_line(version)])
             await live.mend(version, await live.dropped_by_commit(self.shown, reply), reply)
+        self._restored.update(new)
         self.start_from(ledger)
         self.shown = _UNKNOWN
 
@@ -175,14 +177,31 @@ class FollowedList:
         changes = {key: value for key, value in changes_between(had, wanted, {}).items() if is_untouched(key)}
         return self.ledger.with_words_of(wanted, changes), changes
 
-    async def return_lifted(self, session: Session) -> None:
-        """Put back the file's entries that a tool's `del` has taken along with its own, just after a look."""
+    async def mend(self, session: Session) -> None:
+        """Correct what HAProxy's handling of equal keys has done, just after a look."""
+        live = replace(self.live, session=session)
+        await self._drop_doubled(live)
+        await self._return_lifted(live)
+
+    async def _drop_doubled(self, live: LiveList) -> None:
+        """Take back the entries that we have restored and their tool has added again, as after a reboot.
+
+        Ours would hide the tool's value, and outlast its `del` on HAProxy 3.4.
+        """
+        if doubled := self._restored.intersection(self._repeats or ()):
+            find = partial(entries.first_pointers, self.shown, doubled, is_map=live.is_map)
+            await live.delete(dict.fromkeys(await _beside_loop(len(self.shown), find)))
+            self._restored -= doubled
+            self.shown = _UNKNOWN
+
+    async def _return_lifted(self, live: LiveList) -> None:
+        """Put back the file's entries that a tool's `del` has taken along with its own."""
         now = self._clock()
         due = {
             key for key, since in self._lifted_at.items() if now >= since + RETURNS_AFTER_S
         } - self.edit.changes.keys()
         if returning := {key: value for key, value in self.ledger.lifted.items() if key in due}:
-            await replace(self.live, session=session).add(returning)
+            await live.add(returning)
             self.ledger = self.ledger.with_returned(returning)
             self.shown = _UNKNOWN
 
@@ -195,6 +214,7 @@ class FollowedList:
         self.ledger = self.ledger.for_edit(self.edit.changes)
         deleted = {key for key in self._repeats or () if self.edit.changes.get(key, b"") is None}
         self._added_again.clear()
+        self._restored.difference_update(self.edit.changes)
         self._repeats = {} if is_whole else {key: n for key, n in (self._repeats or {}).items() if key not in deleted}
         self._content, self.edit = self.on_disk, NO_EDIT
         self._looks = deque([(self._clock(), self.ledger)])

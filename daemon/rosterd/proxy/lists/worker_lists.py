@@ -119,10 +119,10 @@ class WorkerLists:
             with self._unfit_if_so(name):
                 await self.followed[name].catch_up(session, had, wanted)
 
-    async def return_lifted(self, session: Session, names: Collection[str]) -> None:
+    async def mend(self, session: Session, names: Collection[str]) -> None:
         for name in self.followed.keys() & names:
             with self._unfit_if_so(name):
-                await self.followed[name].return_lifted(session)
+                await self.followed[name].mend(session)
 
     async def see(self, files: Collection[TrackedFile]) -> None:
         """Note the contents of these records, just after a look."""
