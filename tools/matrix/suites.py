@@ -51,6 +51,7 @@ SUITES: Final = (
             f"{_INTEGRATION}/test_handover.py",
             f"{_SCENARIOS}/test_kept_health.py",
             f"{_SCENARIOS}/test_run_time_entries.py",
+            f"{_SCENARIOS}/test_list_rules.py",
             f"{_SCENARIOS}/test_daemon_health.py",
             f"{_SCENARIOS}/test_daemon_edits.py",
             f"{_SCENARIOS}/test_daemon_healing.py",

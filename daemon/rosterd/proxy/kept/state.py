@@ -33,6 +33,7 @@ from rosterd.proxy.kept.servers import LastState, ReloadContext, kept_servers
 from rosterd.proxy.kept.tables import Ending, end_after, kept_tables
 from rosterd.proxy.kept.undone_edits import EndedByEdits
 from rosterd.proxy.lists.run_time_entries import GiveEntries, RunTimeEntries
+from rosterd.proxy.lists.uses import with_edited_rules
 from rosterd.proxy.reload import Master, ReloadProof
 from rosterd.proxy.runtime_api.master import Processes
 
@@ -72,8 +73,8 @@ class KeptState:
         context = ReloadContext(running_text, facts, self.lookups, self._ended, self._clock())
         reading: AbstractAsyncContextManager[GiveEntries | None] = nullcontext()
         if self._entries is not None and processes.workers:
-            pid = processes.workers[0].pid
-            reading = self._entries.over_reload(pid, running_text, text, from_files=facts.from_files)
+            ended = with_edited_rules(running_text, text) if facts.is_edit else ()  # an ACL may list the members
+            reading = self._entries.over_reload(processes.workers[0].pid, text, ended, from_files=facts.from_files)
         async with (
             kept_servers(self._master, self._file, processes, text, context) as servers,
             kept_counters(self._master, self._file, processes, text),

@@ -107,9 +107,7 @@ class FollowedList:
         differing, repeats = await _beside_loop(len(shown), partial(self._compare, file, shown))
         unknown = {key: value for key, value in differing.items() if self.ledger.value_of(key, file.get(key)) != value}
         confirmed = await self.live.confirmed(unknown) if unknown else {}
-        changes = {
-            key: confirmed.get(key, each) for key, each in differing.items() if key in confirmed or key not in unknown
-        }
+        changes = apart_from(differing, unknown.keys() - confirmed.keys()) | confirmed
         again = {key for key in await self._repeated_more(repeats) if changes.get(key, file.get(key)) is not None}
         look = partial(self.ledger.after_look, file, changes, again, self.edit.changes)
         self.ledger = await in_thread(len(changes) + len(self.ledger.words), look)
@@ -197,9 +195,8 @@ class FollowedList:
     async def _return_lifted(self, live: LiveList) -> None:
         """Put back the file's entries that a tool's `del` has taken along with its own."""
         now = self._clock()
-        due = {
-            key for key, since in self._lifted_at.items() if now >= since + RETURNS_AFTER_S
-        } - self.edit.changes.keys()
+        due = {key for key, since in self._lifted_at.items() if now >= since + RETURNS_AFTER_S}
+        due -= self.edit.changes.keys()
         if returning := {key: value for key, value in self.ledger.lifted.items() if key in due}:
             await live.add(returning)
             self.ledger = self.ledger.with_returned(returning)
