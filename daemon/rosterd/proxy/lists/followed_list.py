@@ -65,7 +65,11 @@ class FollowedList:
 
         def settle() -> bytes:
             candidates = [entries.in_file(each, is_map=live.is_map) for each in contents]
-            return entries.as_content(file_within(entries.in_reply(shown, is_map=live.is_map), candidates, ledger))
+            has = entries.in_reply(shown, is_map=live.is_map)
+            if b"" in contents:  # half of a file may end within a line
+                others = has.keys() - candidates[-1].keys() - ledger.words.keys()
+                candidates.append({key: has[key] for key in others if key in contents[-1]})
+            return entries.as_content(file_within(has, candidates, ledger))
 
         followed = cls(live, await _beside_loop(len(shown), settle), ledger, clock)
         followed._repeats = await _beside_loop(len(shown), partial(entries.repeats_in_reply, shown, is_map=live.is_map))
@@ -199,7 +203,7 @@ class FollowedList:
         due -= self.edit.changes.keys()
         if returning := {key: value for key, value in self.ledger.lifted.items() if key in due}:
             await live.add(returning)
-            self.ledger = self.ledger.with_returned(returning)
+            self.start_from(self.ledger.with_returned(returning))
             self.shown = _UNKNOWN
 
     def repeated(self, changes: Changes) -> Changes:

@@ -18,6 +18,7 @@ from rosterd.proxy.lists.session import Session
 from rosterd.proxy.lists.uses import writing_rules
 from rosterd.proxy.referenced_files.tracked_file import TrackedFile
 from rosterd.proxy.referenced_files.tracker import FileTracker
+from rosterd.proxy.referenced_files.versions import ABSENT
 
 log = structlog.get_logger(__name__)
 
@@ -92,7 +93,8 @@ class WorkerLists:
     async def _follow(
         self, live: LiveList, file: TrackedFile, shown: bytes, kept: KeptList | None, receipts: Collection[str]
     ) -> None:
-        contents = [await self._tracker.disk.content_of(file, digest) for digest in file.worker.contents]
+        disk = self._tracker.disk
+        contents = [b"" if each == ABSENT else await disk.content_of(file, each) for each in file.worker.contents]
         known = [] if None in contents else [each or b"" for each in contents]
         wanted = kept.ledger if kept else Ledger()
         followed = await FollowedList.begin(live, shown, known, wanted, self._clock)

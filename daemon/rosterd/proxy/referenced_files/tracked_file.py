@@ -36,9 +36,6 @@ MAX_WAIT_S: Final = 5.0
 MAX_JOINT_WAIT_S: Final = 6.0
 """It also waits for the lists that change meanwhile, so that a busy one does not take half of a commit along."""
 
-_ONE_WRITE: Final = 4096
-"""Bytes. A longer append may reach the file in pieces that end within a line."""
-
 Connection: TypeAlias = tuple[str, int, int]
 """A client's address and port, and HAProxy's port."""
 
@@ -92,7 +89,7 @@ class InWorker:
     """What one worker has of the file. Contents are named by their digests."""
 
     contents: tuple[str, ...] = ()
-    """It has one of these, or a mix of them. There is none if that is unknown."""
+    """It has one of these, or a mix of them; `ABSENT` is an empty one. There is none if that is unknown."""
     is_examined: bool = False
     at_reload: Version | None = None
     is_torn: bool = False
@@ -218,9 +215,11 @@ class TrackedFile:
         if after is None:
             return self._with(InWorker(is_examined=True, at_reload=version, is_torn=not version.obstacle))
         is_in_place = is_same_file(after.stamp, version.stamp)
-        is_appended = after.has_grown_from(version) and after.size - version.size <= _ONE_WRITE
-        is_renamed_once = not is_in_place and self.disk.events == before.events + 1
-        contents = (version.digest, after.digest) if is_appended or is_renamed_once else ()
+        contents: tuple[str, ...] = ()
+        if after.has_grown_from(version):  # perhaps by a rewrite, so the worker may have any beginning of it
+            contents = ABSENT, version.digest, after.digest
+        elif not is_in_place and self.disk.events == before.events + 1:
+            contents = version.digest, after.digest
         return self._with(InWorker(_distinct(contents), is_examined=True, at_reload=version, is_torn=is_in_place))
 
     def found_under_copy(self) -> TrackedFile:

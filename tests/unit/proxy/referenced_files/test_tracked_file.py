@@ -15,7 +15,7 @@ from rosterd.proxy.referenced_files.tracked_file import (
     sent_together,
     step_of,
 )
-from rosterd.proxy.referenced_files.versions import Version
+from rosterd.proxy.referenced_files.versions import ABSENT, Version
 
 CLIENT = ("192.0.2.1", 40000, 80)
 
@@ -130,7 +130,7 @@ def test_list_that_went_in_may_need_a_reload_all_the_same():
         (1, version("new", inode=2), ("old", "new")),
         (2, version("new", inode=2), ()),
         (0, version("new", entries=2), ()),
-        (0, version("new", entries=4), ("old", "new")),
+        (0, version("new", entries=4), (ABSENT, "old", "new")),
         (0, None, ()),
     ],
     ids=["unchanged", "renamed", "renamed twice", "rewritten", "appended", "being written"],
