@@ -215,9 +215,10 @@ def test_worker_of_our_reload_serves_no_banned_client(site, in_global):
     script = site.directory / "own.lua"
     script.write_text("local x = 1\n")
     many_rules = 400 * f"    http-request deny if {{ src -f {site.denied} }} {{ url,map({site.routes}) -m found }}\n"
+    site.denied.write_text(f"{FIRST}{LASTING}\n")
     site.serve(rules=many_rules, in_global=in_global.replace("OWN", str(script)))
     site.tool("add", BANNED)
-    site.tool("del", LASTING)
+    site.haproxy.ask(2 * f"del acl {site.denied} {LASTING};")
     site.haproxy.ask(f"add map {site.routes} /new private")
     with site.asking(BANNED) as banned, site.asking(LASTING, "/new") as pardoned:
         for _ in range(4):
@@ -274,6 +275,19 @@ def test_reload_from_the_files_drops_the_stored_entries_too(site):
     assert site.status_for(BANNED) == 200
 
 
+def test_only_our_reload_keeps_entries_if_the_files_are_not_watched(site):
+    site.write_settings({"reload": {"watch_files": False}})
+    site.serve()
+    site.tool("add", BANNED)
+    replace(site.denied, f"{OTHER}\n")
+    site.reload()
+    assert site.listed() == {BANNED, OTHER}
+    site.kill_haproxy()
+    site.start_haproxy()
+    site.reload()
+    assert site.listed() == {OTHER}
+
+
 def test_expiring_ban_lifts_no_lasting_one(site):
     site.serve()
     site.tool("add", LASTING)
@@ -290,8 +304,12 @@ def test_expiring_ban_lifts_no_lasting_one(site):
 @pytest.mark.stored_data
 def test_undoing_a_rule_ends_its_bans_and_no_other_edit_does(site):
     rule = f"    http-request add-acl({site.denied}) %[hdr(x-client)] if trap"
+    members = '{% for server in services["nodes"].servers %} {{ server.address }}{% endfor %}'
+    rule = f"    acl ours src 192.0.2.9{members}\n{rule} !ours"
     site.serve(rules=f"    acl trap path_beg /\n{rule}")
     assert site.status_for(BANNED) == 403
+    site.wait_served(site.add_web())
+    site.reload()
     site.edit(rules=f"    acl trap path_beg /\n{rule}", in_global="    tune.maxaccept 50")
     assert BANNED in site.listed()
     assert not site.store.exists() or BANNED not in site.store.read_text()

@@ -32,8 +32,8 @@ class KeptList:
     is_map: bool
     worker: str
     seen_at: float
-    rules_write: bool = False
-    """Such a list may hold a client's text, and may grow without end. So it is never stored."""
+    is_stored: bool = True
+    """False for a list that rules write, which may hold a client's text, and may grow without end."""
 
 
 class EntriesFile:
@@ -46,7 +46,7 @@ class EntriesFile:
 
     async def save(self, lists: Mapping[str, KeptList]) -> None:
         """Store the lists. Their times are rounded up, so that an unchanged list is written only once a minute."""
-        stored = {name: each for name, each in lists.items() if not each.rules_write}
+        stored = {name: each for name, each in lists.items() if each.is_stored}
         await self._writer.save({name: replace(each, seen_at=_rounded(each.seen_at)) for name, each in stored.items()})
 
     def _write(self, lists: Mapping[str, KeptList]) -> None:

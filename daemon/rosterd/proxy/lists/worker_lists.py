@@ -63,12 +63,13 @@ class WorkerLists:
         return name in self.followed or name in self.unfit or name in self._absent
 
     def kept(self) -> dict[str, KeptList]:
+        """Return the ledgers as they are now."""
         now = time.time()
-        lists = self.followed.items()
-        return {
-            name: KeptList(each.ledger, each.live.is_map, self.worker, now, each.live.rules_write)
-            for name, each in lists
-        }
+        kept = {}
+        for name, each in self.followed.items():
+            is_stored = self._tracker.is_watching and not each.live.rules_write
+            kept[name] = KeptList(each.ledger, each.live.is_map, self.worker, now, is_stored)
+        return kept
 
     async def follow(self, session: Session, files: Sequence[TrackedFile], kept: Mapping[str, KeptList]) -> None:
         """Begin to follow these lists, and send them what they lack of the `kept` ledgers."""

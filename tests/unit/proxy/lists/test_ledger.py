@@ -117,7 +117,7 @@ def test_worker_decides_only_where_its_possible_contents_differ():
 async def test_store_gives_back_any_bytes_but_nothing_that_rules_write(tmp_path):
     words = {b'\xff "': Word(b"", None, None), b"gone": Word(None, b"\xe9", b"\xe9"), b"late": Word(b"3", b"1", None)}
     kept = KeptList(Ledger(words, frozenset({b"gone"}), frozenset({b"\xfe"})), True, "7@1", 120)
-    await EntriesFile(tmp_path, StateWriters()).save({"tool": kept, "rule": replace(kept, rules_write=True)})
+    await EntriesFile(tmp_path, StateWriters()).save({"tool": kept, "rule": replace(kept, is_stored=False)})
     assert EntriesFile(tmp_path, StateWriters()).load() == {"tool": kept}
     file = tmp_path / FILE_NAME
     assert (json.loads(file.read_bytes())["version"], file.stat().st_mode & 0o777) == (1, 0o600)
