@@ -46,6 +46,16 @@ KNOWN = ON_REAL_PROCESSES | {
         Step(4, ("reload", "")),
         Step(0.05, ("in_two_steps", PLANS, "w", "1", 0.05, "closed")),
     ],
+    "a lasting ban returns while its file is rejected": [
+        Step(0, ("spoil",)),
+        Step(6, ("tool", DENY, "10.0.0.2", "")),
+        Step(6, ("tool", DENY, "10.0.0.2", None)),
+    ],
+    "a new version has the tool's latest entry": [
+        Step(0, ("rename", PLANS, "u", None)),
+        Step(8, ("rename", PLANS, "u", "1")),
+        Step(0.5, ("tool", PLANS, "x", "3")),
+    ],
     "a reload finds half of a file": [
         Step(0, ("reload", "")),
         Step(0.01, ("in_two_steps", PLANS, "u", "1", 0.05, "closed"), "reload"),
