@@ -96,6 +96,7 @@ GOALS: Final = (
     _beside_floor("one line in a list of 100", "line_100", 6),
     _beside_floor("one line in a list of 100,000", "line_100000", 6),
     _beside_floor("a whole list of 100,000", "whole_100000", 12),
+    Goal("the longest drain during a reload with 300 lists", Cell("lists_300", "drain_longest_s"), 2),
     Goal("servers that are added twice in these joins", Cell("scale_10000", "join_added_twice"), 0),
     Goal("failed requests in an upgrade, with slow responses and WebSockets", Cell("containers", "upgrade_failed"), 0),
 )
@@ -104,10 +105,11 @@ _BESIDE_RELEASES: Final = (
     ("a deploy of a tiny change", Cell("deploy", "p50_s"), 1.0),
     ("idle CPU use with 10,000 members", Cell("idle", "cpu_percent"), 1.1),
     ("an edit of an own file with 1,000 backends", Cell("services_own_file", "edit_1000_p50_s"), 0.6),
-    ("one line in a list of 100", Cell("lists", "line_100_p50_s"), 0.25),
-    ("one line in a list of 100,000", Cell("lists", "line_100000_p50_s"), 0.25),
     ("one line in a list of a million", Cell("lists", "line_1000000_p50_s"), 1.0),
     ("the daemon's memory with that list", Cell("lists", "line_1000000_peak_mb"), 1.0),
+    ("the daemon's memory with a whole list of 100,000", Cell("lists", "whole_100000_peak_mb"), 2),
+    ("CPU time for an edit of a template with 300 lists", Cell("lists_300", "edit_cpu_p50_s"), 2),
+    ("idle CPU use with 300 lists", Cell("lists_300", "idle_cpu_percent"), 2),
 )
 
 

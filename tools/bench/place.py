@@ -8,6 +8,7 @@ from __future__ import annotations
 import csv
 import time
 import urllib.request
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
@@ -17,7 +18,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from rosterd.model.running import WAIT_SERVER
 from rosterd.policy.ids import free_id
 from tools.bench.accounting import cpu_s
-from tools.bench.contenders.shipped import ask
+from tools.bench.contenders.shipped import ask, worker_pid
 from tools.bench.figures import Figures, cpu_ms_per_event, rounded, spread
 from tools.bench.first_answers import RELOADS_APART_S
 from tools.bench.played_agent import web_name
@@ -134,6 +135,17 @@ def until_weight(haproxy: HAProxyProcess, server: str, weight: int | None, servi
         LONG_S,
         FINE_S,
     )
+
+
+def until_new_worker(haproxy: HAProxyProcess, former: int) -> None:
+    """Wait until another worker responds than the one with this pid."""
+
+    def has_new_worker() -> bool:
+        with suppress(OSError, StopIteration):  # during the reload
+            return worker_pid(haproxy) != former
+        return False
+
+    until(has_new_worker, "a new worker", LONG_S)
 
 
 def states_of(haproxy: HAProxyProcess) -> dict[str, str]:

@@ -80,6 +80,14 @@ class DaemonProcess:
                 stderr=log,
             )
 
+    def command(self, *arguments: str) -> subprocess.Popen[bytes]:
+        """Start a command of the daemon's version, and return at once."""
+        return subprocess.Popen(
+            [*PROGRAM, *arguments, "--settings", str(self.settings)],
+            env=os.environ | dict(self._environ),
+            stdout=subprocess.DEVNULL,
+        )
+
     def is_ready(self) -> bool:
         """Return True if the daemon reports that its first complete state is in force."""
         self._require_running()

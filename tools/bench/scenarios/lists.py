@@ -1,8 +1,9 @@
 """lists: a list of addresses is saved by a rename, until HAProxy denies a request from the new address.
 
-The edit is one line among 100, among 100,000 and among a million, or all lines of 100,000. The floor is a plain HAProxy
-with the same rule, for which a script saves the file, runs `haproxy -c`, and reloads. All take turns for every edit.
-Each edit finds a new daemon, so that none waits for the minute between two reloads for files.
+The edit is one line among 100, among 100,000 and among a million, or all lines of 100,000. A saved list waits on
+purpose, so `rosterd reload --if-changed` follows the save, and the time includes the start of that command. The floor
+is a plain HAProxy with the same rule, for which a script saves the file, runs `haproxy -c`, and reloads.
+All take turns for every edit. Each edit finds a new daemon, so the peak of memory is that of one edit.
 """
 
 from __future__ import annotations
@@ -10,8 +11,9 @@ from __future__ import annotations
 import http.client
 import re
 import subprocess
+import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from functools import partial
 from ipaddress import IPv4Address
 from pathlib import Path
@@ -21,7 +23,7 @@ from testbed.haproxy_process import HAProxyProcess
 from testbed.releases import Release
 from tools.bench.contenders.contender import replace
 from tools.bench.figures import Figures, rounded, spread
-from tools.bench.place import LONG_S, Place, timed
+from tools.bench.place import LONG_S, Place
 from tools.bench.played_cluster import played_cluster
 from tools.bench.scenarios.scenario import Bench, Results, Scenario
 from tools.bench.versions import in_turn, versions_for
@@ -30,8 +32,8 @@ from tools.bench.waiting import until
 RESULT = "lists"
 _FLOOR = "floor"
 _FIRST = IPv4Address("10.0.0.0")
-_RULE = "http-request deny if {{ hdr_ip(x-client) -f {} }}"
-_TEMPLATE = '{{% extends "rosterd:shipped" %}}\n{{% block frontend %}}\n    {}\n{{% endblock %}}\n'
+RULE = "http-request deny if {{ hdr_ip(x-client) -f {} }}"
+TEMPLATE = '{{% extends "rosterd:shipped" %}}\n{{% block frontend %}}\n    {}\n{{% endblock %}}\n'
 
 
 class _Case(NamedTuple):
@@ -50,12 +52,12 @@ _CASES = (
 
 
 class _Subject(NamedTuple):
-    """`prepare` comes before each edit, and `after_save` is part of it."""
+    """`prepare` comes before each edit. `after_save` is part of it, and may return a command that still runs."""
 
     haproxy: HAProxyProcess
     file: Path
     prepare: Callable[[], object]
-    after_save: Callable[[], object]
+    after_save: Callable[[], subprocess.Popen[bytes] | None]
     peak_mb: Callable[[], float] | None = None
 
 
@@ -80,7 +82,7 @@ def _balancer(bench: Bench, release: Release, content: str) -> Iterator[_Subject
         daemon = cluster.daemon
         file = daemon.template.with_name("blocked.lst")
         replace(file, content)
-        replace(daemon.template, _TEMPLATE.format(_RULE.format(file)))
+        replace(daemon.template, TEMPLATE.format(RULE.format(file)))
         daemon.start_both()
 
         def restart() -> None:
@@ -94,7 +96,7 @@ def _balancer(bench: Bench, release: Release, content: str) -> Iterator[_Subject
             (kib,) = re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{daemon.pid}/status").read_text(encoding="ascii"))
             return int(kib) * 1024 / 1e6
 
-        yield _Subject(cluster.haproxy, file, restart, lambda: None, peak_mb)
+        yield _Subject(cluster.haproxy, file, restart, partial(daemon.command, "reload", "--if-changed"), peak_mb)
 
 
 @contextmanager
@@ -104,7 +106,7 @@ def _plain(bench: Bench, content: str) -> Iterator[_Subject]:
     haproxy = HAProxyProcess(folder)
     file = folder / "blocked.lst"
     replace(file, content)
-    replace(haproxy.config, haproxy.text("first", _RULE.format(file)))
+    replace(haproxy.config, haproxy.text("first", RULE.format(file)))
 
     def check_and_reload() -> None:
         subprocess.run([haproxy.binary, "-c", "-q", "-f", haproxy.config], check=True)
@@ -122,12 +124,14 @@ def _edit(subject: _Subject, content: str, client: str) -> float:
     subject.prepare()
     beside = subject.file.with_suffix(".new")
     beside.write_text(content, encoding="ascii")
-
-    def save() -> None:
-        beside.replace(subject.file)
-        subject.after_save()
-
-    return timed(save, partial(until, partial(_denies, subject.haproxy, client), f"{client} to be denied", LONG_S))
+    began_at = time.monotonic()
+    beside.replace(subject.file)
+    with subject.after_save() or nullcontext() as command:
+        until(partial(_denies, subject.haproxy, client), f"{client} to be denied", LONG_S)
+        took_s = time.monotonic() - began_at
+    if command and command.returncode:
+        raise subprocess.CalledProcessError(command.returncode, command.args)
+    return took_s
 
 
 def _measure(bench: Bench, case: _Case, versions: dict[str, Release]) -> dict[str, Figures]:

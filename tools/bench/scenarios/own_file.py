@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import NamedTuple
 
@@ -17,12 +17,11 @@ from tools.bench.children import WEB_PORT
 from tools.bench.contenders.contender import replace
 from tools.bench.contenders.shipped import worker_pid
 from tools.bench.figures import Figures, spread
-from tools.bench.place import LONG_S, Place, timed, until_weight
+from tools.bench.place import Place, timed, until_new_worker, until_weight
 from tools.bench.played_agent import web_name
 from tools.bench.played_cluster import played_cluster
 from tools.bench.scenarios.scenario import Bench, Results, Scenario
 from tools.bench.versions import in_turn, versions_for
-from tools.bench.waiting import until
 
 RESULT = "services_own_file"
 SIZES = (100, 1_000)
@@ -95,14 +94,8 @@ def _edit(balancer: _Balancer, trial: int) -> float:
     cluster = balancer.place.cluster
     balancer.place.settle()
     before = worker_pid(cluster.haproxy)
-
-    def has_new_worker() -> bool:
-        with suppress(OSError, StopIteration):  # during the reload
-            return worker_pid(cluster.haproxy) != before
-        return False
-
     edit = partial(replace, cluster.daemon.template, _template(balancer.services, timeout_s=51 + trial))
-    took_s = timed(edit, partial(until, has_new_worker, "a new worker", LONG_S))
+    took_s = timed(edit, partial(until_new_worker, cluster.haproxy, before))
     balancer.place.settle()
     return took_s
 
