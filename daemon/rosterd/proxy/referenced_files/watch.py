@@ -137,18 +137,19 @@ class FileWatch:
         self._take_wanted()
         if self._must_follow or not watcher.is_complete:
             await self._follow(watcher)
-        has_changes = False
+        changed = []
         states = await self._tracker.disk.states_of(file.reference for file in self._files.values())
         for name, file in self._files.items():
             before = self._version_of(name)
             await self._read_if_complete(file, states.get(name))
             self._note_writer(file)
             if self._version_of(name) != before:
-                has_changes = self._must_follow = True
-                on_change(name)
-        if self._must_follow:
+                changed.append(name)
+        for name in changed:  # only now, or each file of a large commit would cause a pass over all files
+            on_change(name)
+        if changed or self._must_follow:
             await self._follow(watcher)
-        if has_changes:
+        if changed:
             await self._tracker.prune()
 
     def _version_of(self, name: str) -> Version | None:
