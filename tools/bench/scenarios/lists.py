@@ -22,6 +22,7 @@ from typing import NamedTuple
 from testbed.haproxy_process import HAProxyProcess
 from testbed.releases import Release
 from tools.bench.contenders.contender import replace
+from tools.bench.contenders.shipped import master_reloads
 from tools.bench.figures import Figures, rounded, spread
 from tools.bench.place import LONG_S, Place
 from tools.bench.played_cluster import played_cluster
@@ -115,7 +116,7 @@ def _plain(bench: Bench, content: str) -> Iterator[_Subject]:
 
     try:
         haproxy.start()
-        yield _Subject(haproxy, file, lambda: None, check_and_reload)
+        yield _Subject(haproxy, file, partial(master_reloads, haproxy), check_and_reload)
     finally:
         haproxy.stop()
 
