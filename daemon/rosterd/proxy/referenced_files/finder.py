@@ -19,7 +19,7 @@ class ReferenceFinder:
     def __init__(self, proxy: ProxySettings, master: Master) -> None:
         self._config_file = proxy.config_file.absolute()
         scripts = proxy.wait_script, proxy.auth_script, Path(f"{self._config_file}{ENTRIES_SCRIPT_SUFFIX}")
-        self._own = (proxy.hosts_file, proxy.tls_dir, *scripts, Path("/dev"))
+        self._own = frozenset({proxy.hosts_file, proxy.tls_dir, *scripts, Path("/dev")})
         self._master = master
         self._last: tuple[str, Path, Mapping[str, Reference]] | None = None
 
@@ -30,9 +30,12 @@ class ReferenceFinder:
             return self._last[2]
         parse = partial(references_in, without_copies(text), self._config_file, directory, dict(os.environ))
         references = await in_thread(text.count("\n"), parse)
-        found = {name: each for name, each in references.items() if not any(map(each.path.is_relative_to, self._own))}
+        found = {name: each for name, each in references.items() if not self._is_own(each.path)}
         self._last = text, directory, found
         return found
+
+    def _is_own(self, path: Path) -> bool:
+        return path in self._own or not self._own.isdisjoint(path.parents)
 
     def _working_directory(self) -> Path:
         """Return that of HAProxy; where it is not known, `haproxy -c` runs in the daemon's."""
