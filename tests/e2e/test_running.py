@@ -27,6 +27,7 @@ SETTINGS = "rosterd/rosterd.toml"
 READS_AND_WRITES = ("GET", "POST")
 STATS = "\nlisten stats\n    bind :1936\n    stats enable\n    stats uri /\n    stats admin if TRUE\n"
 OWN_SOCKET = "/var/lib/rosterd/admin.sock"
+DENY_LIST = "/etc/rosterd/local/blocked.lst"
 DATABASES = """
 listen db
     bind :5000
@@ -277,6 +278,33 @@ def test_page_runs_as_printed_and_loses_no_request(lab):
     assert failed(responses) == []
     assert all(echoes)
     until(lambda: "retired" not in str(first.containers()), "the old container's end", 60, every_s=0.5)
+
+
+@pytest.mark.stored_data
+def test_ban_and_unban_of_a_tool_outlast_a_restart_and_a_replacement(lab):
+    balancer = Balancer(lab.add("lb", ["rosterd-balancer"])).set_up()
+    balancer.append("rosterd/blocked.lst", "192.0.2.1\n192.0.2.2\n")
+    rule = f"    http-request deny if {{ req.hdr_ip(x-client) -f {DENY_LIST} }}\n"
+    balancer.edit(TEMPLATE, "    default_backend", rf"{rule}\g<0>")
+    balancer.run(f"docker exec {BALANCER} rosterd reload")
+
+    def is_changed():
+        ask = "curl -s --noproxy '*' -o /dev/null -w '%{http_code} ' -H x-client:192.0.2.$n http://127.0.0.1/"
+        # Without a web machine, a client that may pass gets 503.
+        return balancer.attempt(f"for n in 1 2 3; do {ask}; done").stdout.split() == ["403", "503", "403"]
+
+    balancer.ask_own_socket(f"del acl {DENY_LIST} 192.0.2.2")
+    balancer.ask_own_socket(f"add acl {DENY_LIST} 192.0.2.3")
+    until(lambda: "2 run-time entries" in balancer.rosterd("status"), "the daemon to read the list", every_s=0.5)
+
+    balancer.run(f"docker restart {BALANCER}")
+    until(is_changed, "the ban and the unban after the restart", 60, every_s=0.3)
+
+    balancer.build_new_image()
+    balancer.run("./replace")
+    balancer.until_one_container()
+    assert balancer.runs_present_image()
+    assert is_changed()
 
 
 def example_of(release):
