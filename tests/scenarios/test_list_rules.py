@@ -6,6 +6,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -161,6 +162,18 @@ def test_failed_download_empties_no_list(site):
     assert (site.status_for(LASTING), site.daemon.command("status", "--check").returncode) == (200, 0)
 
 
+@pytest.mark.parametrize("is_renamed", [False, True], ids=["in place", "renamed"])
+def test_list_that_is_emptied_while_the_daemon_is_stopped(site, is_renamed):
+    site.serve()
+    site.daemon.end()
+    (replace if is_renamed else Path.write_text)(site.denied, "")
+    site.daemon.start()
+    site.wait_ready()
+    replace(site.routes, "/new private\n")
+    site.until(lambda: site.status_for(path="/new") == 201, "another list")
+    assert site.status_for(LASTING) == (200 if is_renamed else 403)
+
+
 def test_bad_certificate_blocks_no_ban(site):
     folder = site.directory / "certificates"
     folder.mkdir()
@@ -193,6 +206,13 @@ def test_ban_of_a_connected_client_gets_a_reload_and_no_other_does(site):
         assert site.running().pid == worker
         replace(site.denied, "127.0.0.200/30\n")
         assert connection.sock.recv(1) == b""
+    worker = site.running().pid
+    with site.connect("127.0.0.210") as connection:
+        connection.request("GET", "/")
+        connection.getresponse().read()
+        replace(site.denied, "127.0.0.210\n")
+        site.reload("--if-changed")
+        assert site.running().pid == worker, "a script that asks after each ban must not reload each time"
 
 
 def test_job_that_rewrites_a_list_needs_no_reload_although_the_worker_has_a_copy(site):
@@ -266,6 +286,24 @@ def test_entries_outlast_restarts_but_not_ten_minutes_without_haproxy(site):
 
 
 @pytest.mark.stored_data
+def test_stored_entries_end_once_a_daemon_without_that_store_has_run(site):
+    site.serve()
+    site.tool("add", BANNED)
+    site.wait_count(1)
+    site.daemon.end()
+    site.kill_haproxy()
+    record = site.directory / "loaded-files.json"
+    stored = json.loads(record.read_text())
+    del stored["has_entries_file"]
+    record.write_text(json.dumps(stored))
+    site.haproxy.start()
+    site.daemon.start()
+    site.wait_ready()
+    site.reload()
+    assert site.status_for(BANNED) == 200
+
+
+@pytest.mark.stored_data
 def test_reload_from_the_files_drops_the_stored_entries_too(site):
     site.serve()
     site.tool("add", BANNED)
@@ -288,6 +326,25 @@ def test_only_our_reload_keeps_entries_if_the_files_are_not_watched(site):
     assert site.listed() == {OTHER}
 
 
+@pytest.mark.stored_data
+def test_entries_of_the_operators_script_are_not_stored(site):
+    script = site.directory / "own.lua"
+    script.write_text(f'core.register_init(function() core.add_acl("{site.denied}", "{BANNED}") end)\n')
+    site.serve(in_global=f"    lua-load {script}")
+    site.reload()
+    assert site.status_for(BANNED) == 403
+    assert not site.store.exists() or BANNED not in site.store.read_text()
+
+
+def test_quick_undo_in_the_file_ends_what_a_script_wrote_to_file_and_socket(site):
+    site.serve()
+    replace(site.denied, f"{FIRST}{BANNED}\n")
+    site.tool("add", BANNED)
+    site.wait_count(1)
+    replace(site.denied, FIRST)
+    site.wait_listed(*FIRST.split())
+
+
 def test_expiring_ban_lifts_no_lasting_one(site):
     site.serve()
     site.tool("add", LASTING)
@@ -305,7 +362,7 @@ def test_expiring_ban_lifts_no_lasting_one(site):
 def test_undoing_a_rule_ends_its_bans_and_no_other_edit_does(site):
     rule = f"    http-request add-acl({site.denied}) %[hdr(x-client)] if trap"
     members = '{% for server in services["nodes"].servers %} {{ server.address }}{% endfor %}'
-    rule = f"    acl ours src 192.0.2.9{members}\n{rule} !ours"
+    rule = f"    acl ours src{members} 192.0.2.9\n{rule} !ours"
     site.serve(rules=f"    acl trap path_beg /\n{rule}")
     assert site.status_for(BANNED) == 403
     site.wait_served(site.add_web())

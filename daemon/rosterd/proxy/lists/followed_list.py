@@ -23,7 +23,7 @@ ENTRIES_PER_S: Final = 10_000
 """HAProxy has no cheap sign of a change, so each list is read, a large one less often. A crash loses what is newer."""
 
 RETURNS_AFTER_S: Final = 1.9
-"""How long a shared key is missing before the file's entry returns. The tool may be between a `del` and an `add`."""
+"""How long an overruled word lasts. The tool may be between a `del` and an `add`, or the file between two steps."""
 
 _SAVE_TAKES_S: Final = 1.2
 """From a tool's reading of the list until its file is seen."""
@@ -53,7 +53,7 @@ class FollowedList:
         self._repeats: dict[bytes, int] | None = None
         self._added_again: set[bytes] = set()
         self._restored: set[bytes] = set()
-        self._lifted_at: dict[bytes, float] = {}
+        self._overruled_at: dict[bytes, float] = {}
 
     @classmethod
     async def begin(
@@ -83,7 +83,7 @@ class FollowedList:
     @property
     def look_at(self) -> float:
         """When the next look is due."""
-        gap_s = LOOK_EVERY_S + (0 if self._lifted_at else self.live.size // ENTRIES_PER_S)
+        gap_s = LOOK_EVERY_S + (0 if self._overruled_at else self.live.size // ENTRIES_PER_S)
         return self._looks[-1][0] + gap_s
 
     async def file(self) -> Entries:
@@ -99,10 +99,14 @@ class FollowedList:
             await self._read_words(shown)
             self.shown = shown
         now = self._clock()
-        self._lifted_at = {key: self._lifted_at.get(key, now) for key in self.ledger.lifted}
+        self._note_overruled()
         self._looks.append((now, self.ledger))
         while self._looks[1][0] < now - _SAVE_TAKES_S:
             self._looks.popleft()
+
+    def _note_overruled(self) -> None:
+        now = self._clock()
+        self._overruled_at = {key: self._overruled_at.get(key, now) for key in self.ledger.overruled}
 
     async def _read_words(self, shown: bytes) -> None:
         if self.live.size > entries.MAX_ENTRIES:
@@ -146,6 +150,7 @@ class FollowedList:
         judge = partial(self.ledger.after_edit, self.edit.changes, edit.changes, [each for _, each in self._looks])
         self.ledger = await in_thread(len(edit.changes) + len(self.ledger.words), judge)
         self.on_disk, self.edit = content, edit
+        self._note_overruled()
 
     # --- writing ---------------------------------------------------------------------------------------------------
 
@@ -179,11 +184,11 @@ class FollowedList:
         changes = {key: value for key, value in changes_between(had, wanted, {}).items() if is_untouched(key)}
         return self.ledger.with_words_of(wanted, changes), changes
 
-    async def mend(self, session: Session) -> None:
-        """Correct what HAProxy's handling of equal keys has done, just after a look."""
+    async def mend(self, session: Session, *, is_edit_stuck: bool) -> None:
+        """Make the corrections that no edit brings, just after a look. A rejected or emptied content is stuck."""
         live = replace(self.live, session=session)
         await self._drop_doubled(live)
-        await self._return_lifted(live)
+        await self._end_overruled(live, is_edit_stuck=is_edit_stuck)
 
     async def _drop_doubled(self, live: LiveList) -> None:
         """Take back the entries that we have restored and their tool has added again, as after a reboot.
@@ -196,13 +201,13 @@ class FollowedList:
             self._restored -= doubled
             self.shown = _UNKNOWN
 
-    async def _return_lifted(self, live: LiveList) -> None:
-        """Put back the file's entries that a tool's `del` has taken along with its own."""
+    async def _end_overruled(self, live: LiveList, *, is_edit_stuck: bool) -> None:
+        """Give the file's values back to the keys whose words do not stand, unless an edit is about to."""
         now = self._clock()
-        due = {key for key, since in self._lifted_at.items() if now >= since + RETURNS_AFTER_S}
-        due -= self.edit.changes.keys()
-        if returning := {key: value for key, value in self.ledger.lifted.items() if key in due}:
-            await live.add(returning)
+        due = {key for key, since in self._overruled_at.items() if now >= since + RETURNS_AFTER_S}
+        overruled = self.ledger.lifted if is_edit_stuck else apart_from(self.ledger.overruled, self.edit.changes)
+        if returning := {key: value for key, value in overruled.items() if key in due}:
+            await live.send(returning)
             self.start_from(self.ledger.with_returned(returning))
             self.shown = _UNKNOWN
 

@@ -5,6 +5,7 @@ A *word* is a tool's last command for a key: an `add`, a `set` or a `del`.
 | then | the worker gets |
 |---|---|
 | the file changes that key, or loses it | the file's entry |
+| the file follows the word, and takes that back before it has gone in | the file's entry |
 | the word comes while an edit of that key waits to be sent | the word |
 | the word is a `del`, and both the tool and the file have added the key (it is *shared*) | the file's entry again |
 | the word is a `del`, and the file has the key only from the tool's own save | the word |
@@ -44,6 +45,8 @@ class Ledger:
     shared: frozenset[bytes] = frozenset()
     saved: frozenset[bytes] = frozenset()
     """The keys that the file has only from the tool."""
+    taken_back: frozenset[bytes] = frozenset()
+    """The keys of words that the file has followed for a moment, and no longer does."""
 
     def __bool__(self) -> bool:
         return bool(self.words or self.shared or self.saved)
@@ -54,10 +57,15 @@ class Ledger:
         return {key: word.value for key, word in self.words.items() if word.value != word.in_file}
 
     @property
-    def lifted(self) -> Entries:
+    def lifted(self) -> Changes:
         """The file's entries of the shared keys that a tool has deleted."""
         words = ((key, self.words[key]) for key in self.shared & self.words.keys())
         return {key: word.in_file for key, word in words if word.value is None and word.in_file is not None}
+
+    @property
+    def overruled(self) -> Changes:
+        """The file's values for all words that do not stand, although its content in the worker is unchanged."""
+        return self.lifted | {key: self.words[key].in_file for key in self.taken_back & self.words.keys()}
 
     def value_of(self, key: bytes, in_file: bytes | None) -> bytes | None:
         return self.words[key].value if key in self.words else in_file
@@ -65,7 +73,7 @@ class Ledger:
     def after_look(self, file: Entries, changes: Changes, added_again: Collection[bytes], pending: Changes) -> Ledger:
         """Return the ledger for a worker that has `file` with these `changes`. What is new is later than `pending`."""
         words = {}
-        shared = set(self.shared)
+        shared, spoken = set(self.shared), set()
         for key in {**changes, **self.words, **dict.fromkeys(added_again)}:
             in_file = file.get(key)
             value = changes.get(key, in_file)
@@ -73,11 +81,14 @@ class Ledger:
             former = self.value_of(key, in_file)
             if value == former and key not in added_again:
                 on_disk = self.words[key].on_disk if key in self.words else in_file
-            elif None not in (value, on_disk) and (key in added_again or former is in_file is None):
-                shared.add(key)
+            else:
+                spoken.add(key)
+                is_added = value is not None and (key in added_again or former is in_file is None)
+                if is_added and (in_file, on_disk) != (None, None):
+                    shared.add(key)
             if not (word := Word(value, in_file, on_disk)).is_void:
                 words[key] = word
-        return Ledger(words, frozenset(shared - self.saved), self.saved)
+        return Ledger(words, frozenset(shared - self.saved), self.saved, self.taken_back - spoken)
 
     def after_edit(self, before: Changes, pending: Changes, looks: Sequence[Ledger]) -> Ledger:
         """Return the ledger once the changes that wait have turned from `before` into `pending`.
@@ -102,8 +113,13 @@ class Ledger:
         saved = added if is_save else added - older if is_echo else set()
         shared = {key for key in added - saved if words[key].value is not None}
         undone = {key for key in edited - pending.keys() if key in spoken and spoken[key].in_file is None}
-        words = {key: word for key, word in words.items() if not word.is_void}
-        return Ledger(words, (self.shared | shared) - undone, (self.saved | saved) - shared - undone)
+        followed = {key for key in edited - pending.keys() if before[key] is not None and self.has(key, before[key])}
+        return Ledger(
+            words={key: word for key, word in words.items() if not word.is_void},
+            shared=(self.shared | shared) - undone,
+            saved=(self.saved | saved) - shared - undone,
+            taken_back=(self.taken_back - edited) | followed,
+        )
 
     def has(self, key: bytes, value: bytes | None) -> bool:
         return key in self.words and self.words[key].value == value
@@ -121,7 +137,7 @@ class Ledger:
             in_file = changes.get(key, word.in_file)
             if word.value is None and key in self.shared:
                 lifted.add(key)
-            elif in_file in (word.in_file, word.on_disk) and word.value != in_file:
+            elif in_file in (word.in_file, word.on_disk) and word.value != in_file and key not in self.taken_back:
                 words[key] = Word(word.value, in_file, in_file)
         removed = {key for key in self.shared | self.saved if key in changes and changes[key] is None}
         return Ledger(words, self.shared - lifted - removed, self.saved - removed)
@@ -137,9 +153,11 @@ class Ledger:
         return Ledger(words, (self.shared | other.shared) - other.saved, self.saved | other.saved)
 
     def with_returned(self, keys: Collection[bytes]) -> Ledger:
-        """Return the ledger once these lifted keys are back. They are now the file's alone."""
+        """Return the ledger once these overruled keys have the file's values again. They are now the file's alone."""
         words = {key: word for key, word in self.words.items() if key not in keys}
-        return replace(self, words=words, shared=self.shared.difference(keys))
+        return replace(
+            self, words=words, shared=self.shared.difference(keys), taken_back=self.taken_back.difference(keys)
+        )
 
 
 def changes_between(had: Ledger, wanted: Ledger, edit: Changes) -> Changes:

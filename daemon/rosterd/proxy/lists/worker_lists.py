@@ -15,7 +15,7 @@ from rosterd.proxy.lists.followed_list import FollowedList
 from rosterd.proxy.lists.ledger import Ledger
 from rosterd.proxy.lists.live_list import LiveList
 from rosterd.proxy.lists.session import Session
-from rosterd.proxy.lists.uses import writing_rules
+from rosterd.proxy.lists.uses import lua_scripts, may_write, writing_rules
 from rosterd.proxy.referenced_files.tracked_file import TrackedFile
 from rosterd.proxy.referenced_files.tracker import FileTracker
 from rosterd.proxy.referenced_files.versions import ABSENT
@@ -77,7 +77,7 @@ class WorkerLists:
             return
         tracker = self._tracker
         references = [each.reference for each in files]
-        found = await LiveList.find_all(session, references, writing_rules(tracker.text), tracker.disk.copy_prefix)
+        found = await LiveList.find_all(session, references, await self._written(files), tracker.disk.copy_prefix)
         self._absent.update(each.name for each in files if each.name not in found)
         self.unfit |= {name: TOO_MANY for name, each in found.items() if each.size > MAX_ENTRIES}
         lists = {name: each for name, each in found.items() if name not in self.unfit}
@@ -90,6 +90,15 @@ class WorkerLists:
             if file.name in lists:
                 with self._unfit_if_so(file.name):
                     await self._follow(lists[file.name], file, shown[file.name], kept.get(file.name), receipts)
+
+    async def _written(self, files: Sequence[TrackedFile]) -> set[str]:
+        """Return the lists that the configuration itself writes, by a rule or by a Lua script."""
+        tracker = self._tracker
+        written = set(writing_rules(tracker.text))
+        for name in lua_scripts(tracker.text) & tracker.files.keys():
+            script = await tracker.disk.content_of(tracker.files[name], tracker.files[name].version.digest) or b""
+            written.update(each.name for each in files if may_write(script, each.reference.path.name))
+        return written
 
     async def _follow(
         self, live: LiveList, file: TrackedFile, shown: bytes, kept: KeptList | None, receipts: Collection[str]
@@ -124,8 +133,10 @@ class WorkerLists:
 
     async def mend(self, session: Session, names: Collection[str]) -> None:
         for name in self.followed.keys() & names:
+            file = self._tracker.files.get(name)
+            is_edit_stuck = file is not None and (file.is_rejected or file.disk.is_emptied)
             with self._unfit_if_so(name):
-                await self.followed[name].mend(session)
+                await self.followed[name].mend(session, is_edit_stuck=is_edit_stuck)
 
     async def see(self, files: Collection[TrackedFile]) -> None:
         """Note the contents of these records, just after a look."""
