@@ -23,9 +23,16 @@ from rosterd_ctl.commands import needs
     multiple=True,
     help="Serve this project again, which a balancer's loss has closed; * for all",
 )
+@click.option(
+    "--allow-down",
+    "allowed_down",
+    metavar="NAME",
+    multiple=True,
+    help="Apply the settings although all servers of this backend fail their new health check; repeatable",
+)
 @click.option("--rebuild", is_flag=True, help="Build rosterd's images anew, with Debian's security updates")
 @click.option("--dry-run", is_flag=True, help="Print the plan, check the settings, and change nothing on the hosts")
-def setup(*, yes: bool, opened: Sequence[str], rebuild: bool, dry_run: bool) -> None:
+def setup(*, yes: bool, opened: Sequence[str], allowed_down: Sequence[str], rebuild: bool, dry_run: bool) -> None:
     """Make the hosts a cluster, send the settings, and upgrade rosterd.
 
     The settings are the folder rosterd/ beside the Compose file. Run this again after any change.
@@ -33,7 +40,7 @@ def setup(*, yes: bool, opened: Sequence[str], rebuild: bool, dry_run: bool) -> 
     with current_session(yes=yes, dry_run=dry_run) as session:
         from rosterd_ctl.commands.setup import set_up
 
-        set_up(session, opened=opened, rebuild=rebuild)
+        set_up(session, opened=opened, allowed_down=allowed_down, rebuild=rebuild)
 
 
 @command(needs.PASSWD)

@@ -72,17 +72,22 @@ class Edit:
             return {}
         return {name: content for name, content in self._local.items() if self._present[host].get(name) != content}
 
-    def apply(self, balancer: Host) -> None:
-        """Write what differs, and wait until HAProxy runs it. A rejected edit is taken back. Raises CtlError."""
+    def apply(self, balancer: Host, allowed_down: Sequence[str] = ()) -> None:
+        """Write what differs, and wait until HAProxy runs it. A rejected or held edit is taken back. Raises CtlError.
+
+        The backends in `allowed_down` may fail their changed health checks.
+        """
         changed = self.changes_on(balancer)
         if not changed:
+            _release_held_edit(balancer, allowed_down)
             return
         before = self._present[balancer]
+        had_error = bool(_edit_error(balancer))
         write(balancer.engine, REGISTRAR_IMAGE, balancer.settings, changed)
-        error = _await_applied(balancer)
+        error = _await_applied(balancer, allowed_down, had_error=had_error)
         must_restart = not error and _needs_restart(balancer)
         if must_restart:
-            error = _restart_daemon(balancer)
+            error = _restart_daemon(balancer, allowed_down)
         error = error or reloads.load_files(balancer, changed.keys() - {MAIN, open_projects.FILE})
         if error:
             earlier = {name: before.get(name, _NO_SETTINGS) for name in changed if name in before or name == MAIN}
@@ -180,24 +185,39 @@ def _archive_of(files: Files, owner: int = 0) -> bytes:
     return archive.getvalue()
 
 
-def _await_applied(balancer: Host) -> str:
+def _release_held_edit(balancer: Host, allowed_down: Sequence[str]) -> None:
+    """Let in an edit that was saved on the host, since the status advises `setup` for it too. Raises CtlError."""
+    if allowed_down and _edit_error(balancer):
+        if error := reloads.await_verdict(balancer, allowed_down):
+            raise CtlError(f"{balancer.name} keeps its earlier settings: {localized(error)}")
+        print_message(f"{balancer.name} has applied its held edit")
+
+
+def _await_applied(balancer: Host, allowed_down: Sequence[str], *, had_error: bool = False) -> str:
     """Wait until the running daemon has done what it can, and return its error; empty if it has none.
 
-    It judges by its members too, unlike `rosterd check`.
+    It judges by its members too, unlike `rosterd check`. If its status `had_error` before the edit, that error stays
+    there for as long as the daemon tries the edit's health checks.
     """
     error = ""
 
     def has_settled() -> bool:
         nonlocal error
         is_pending, _, _ = balancer.engine.execute(BALANCER, ["rosterd", "plan"])
-        error = _status(balancer).get("blueprint", {}).get("error", "")
+        error = _edit_error(balancer)
         return bool(error) or not is_pending or _needs_restart(balancer)
 
+    if allowed_down or had_error:
+        reloads.await_verdict(balancer, allowed_down)  # the status then has the verdict
     time.sleep(NOTICED_WITHIN_S)
     if not wait_until(has_settled, limit_s=APPLIED_WITHIN_S, poll_s=1.0):
         status = rosterctl_on(balancer.url, "status")
         return f"the new ones were not applied within {APPLIED_WITHIN_S:g} s: see {status}"
     return error
+
+
+def _edit_error(balancer: Host) -> str:
+    return str(_status(balancer).get("blueprint", {}).get("error", ""))
 
 
 def _status(balancer: Host) -> Document:
@@ -214,7 +234,7 @@ def _needs_restart(balancer: Host) -> bool:
     return any(json.loads(line)["event"] == "settings.restart_needed" for line in output.splitlines())
 
 
-def _restart_daemon(balancer: Host) -> str:
+def _restart_daemon(balancer: Host, allowed_down: Sequence[str] = ()) -> str:
     """Return why the daemon is not ready again; empty if it is."""
     print_message(f"restarting rosterd on {balancer.name}; HAProxy goes on serving")
     supervisorctl = ["supervisorctl", "-c", "haproxy/node/supervisord.conf"]
@@ -222,7 +242,7 @@ def _restart_daemon(balancer: Host) -> str:
     if has_failed:
         return f"rosterd did not restart: {output}{errors}".strip()
     if wait_until(lambda: bool(_status(balancer).get("ready")), limit_s=RESTARTED_WITHIN_S, poll_s=1.0):
-        return _await_applied(balancer)
+        return _await_applied(balancer, allowed_down)
     return f"rosterd is not ready with the new ones: see {rosterctl_on(balancer.url, 'logs', BALANCER)}"
 
 

@@ -32,12 +32,13 @@ _FOR_LOCK: Final = "rosterd.invalid/setup:lock"
 """A new host needs an image for its lock. The names above belong to the lock's holder."""
 
 
-def setup(
+def setup(  # noqa: PLR0913  the command's options
     checkout: Checkout,
     targets: Targets,
     *,
     yes: bool,
     opened: Sequence[str] = (),
+    allowed_down: Sequence[str] = (),
     rebuild: bool = False,
     dry_run: bool = False,
 ) -> None:
@@ -63,7 +64,7 @@ def setup(
             return
         supply = own_images.build(local, supply)
         with run.locked(supply, checkout.person()) as locks:
-            run.apply(supply, locks)
+            run.apply(supply, locks, allowed_down)
     print_message(f"done: the hosts are ready for {rosterctl('deploy')}")
 
 
@@ -166,13 +167,13 @@ class _Setup:
                 raise Refused("the hosts have changed since the plan was made, so nothing was done: run this again")
             yield locks
 
-    def apply(self, supply: Supply, locks: Sequence[lock.Lock]) -> None:
+    def apply(self, supply: Supply, locks: Sequence[lock.Lock], allowed_down: Sequence[str]) -> None:
         own_images.send(self._local, supply, self._by_title, _SENT)
         for step in self._with_balancer:
             settings.check(self._engines[step.url], _SENT[BALANCER_IMAGE], self._settings_of(step))
         for step in self._steps:
             in_parallel(lock.Lock.require_held, locks)
-            self._take(step)
+            self._take(step, allowed_down)
         if self._successor:
             print_message(
                 f"note: point the DNS records of your sites to {self._successor.name}, and open its ports 80 and 443"
@@ -183,7 +184,7 @@ class _Setup:
         if not is_new_cluster:
             _warn_of_other_balancers(self._hosts)
 
-    def _take(self, step: SetupStep) -> None:
+    def _take(self, step: SetupStep, allowed_down: Sequence[str]) -> None:
         engine = self._engines[step.url]
         for name in (REGISTRAR_IMAGE, BALANCER_IMAGE) if step.has_balancer else (REGISTRAR_IMAGE,):
             engine.tag(_SENT[name], name)
@@ -194,7 +195,7 @@ class _Setup:
         if step.action is Action.SUCCEED:
             succession.appoint(self._members[step.url], self._settings_of(step))
         if step.action in (Action.KEEP, Action.SUCCEED):
-            _update(self._members[step.url], [*options, *self._seed_options(step)], self._edit)
+            _update(self._members[step.url], [*options, *self._seed_options(step)], self._edit, allowed_down)
         else:
             self._enter(step, options)
         member = member_at(step.url, engine)
@@ -258,7 +259,7 @@ def _open(hosts: Sequence[Host], projects: Collection[str]) -> None:
             settings.Edit(open_projects.only(open_projects.listed_in(files) | closed), [balancer]).apply(balancer)
 
 
-def _update(host: Host, options: Sequence[str], edit: settings.Edit) -> None:
+def _update(host: Host, options: Sequence[str], edit: settings.Edit, allowed_down: Sequence[str]) -> None:
     """Upgrade first, since the new settings may need the new version. It may also be the other way round."""
     try:
         script.require(host.engine, "up", *options)
@@ -266,10 +267,10 @@ def _update(host: Host, options: Sequence[str], edit: settings.Edit) -> None:
         if not edit.changes_on(host):
             raise
         print_message(f"trying {host.name} again with the new settings")
-        edit.apply(host)
+        edit.apply(host, allowed_down)
         script.require(host.engine, "up", *options)
     else:
-        edit.apply(host)
+        edit.apply(host, allowed_down)
 
 
 def _warn_of_other_balancers(members: Sequence[Host]) -> None:

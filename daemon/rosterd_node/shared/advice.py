@@ -60,6 +60,8 @@ def _log_in_own_container(unit: str, setup: Setup) -> str:
 
 
 def rosterd(*arguments: str) -> Command:
+    if arguments[:2] == ("reload", "--allow-down"):  # `setup` has taken the held edit back, and must send it again
+        return Command(("rosterd", *arguments), ("setup", *arguments[1:]), Place.BALANCER)
     return Command(("rosterd", *arguments), arguments, Place.BALANCER)
 
 

@@ -22,6 +22,11 @@ BALANCER = containers.balancer("image", HostConfig("web1", "10.0.0.1", (), "/set
     ("command", "with_scripts", "with_rosterctl"),
     [
         (advice.rosterd("forget", "a b"), "docker exec rosterd-balancer rosterd forget 'a b'", "forget 'a b'"),
+        (
+            advice.rosterd("reload", "--allow-down", "shop"),
+            "docker exec rosterd-balancer rosterd reload --allow-down shop",
+            "setup --allow-down shop",
+        ),
         (advice.journal("haproxy"), "docker logs rosterd-balancer", "logs rosterd-balancer"),
         (advice.AGENT_LOG, "docker logs rosterd-agent", "logs rosterd-agent"),
         (advice.application_log("shop-web-1", "web"), "docker logs shop-web-1", "logs web"),
