@@ -66,6 +66,7 @@ def own_state(report: Report, applied: Applied | None = None) -> BalancerState:
         settings_digest=report.settings_digest,
         missing_sets=tuple(sorted({name for each in report.service_table.errors for name in each.missing_sets})),
         applied=applied,
+        has_rejected_edit=bool(report.revision_error),
     )
 
 
@@ -97,7 +98,8 @@ def balancers_answer(
     """`states` are the balancers' responses, by Serf name."""
     found = [_Asked(name, address, states.get(name)) for name, address in alive_balancers(report).items()]
     found += _lost(report)
-    differences = [*_missing_sets(found), *_differences(found), *_other_settings(found), *differing_accounts(states)]
+    differences = [*_rejected_edits(found), *_missing_sets(found), *_differences(found), *_other_settings(found)]
+    differences += differing_accounts(states)
     differences += _other_files(states)
     differences += ({"balancers": each["balancers"], "text": each["text"], "for_s": None} for each in rules)
     return {
@@ -194,6 +196,13 @@ def _other_files(states: Mapping[str, BalancerState]) -> Iterator[schema.Differe
 
 def _origin(applied: Applied) -> str:
     return f"applied by {applied.by} at {timestamp(applied.at)}"
+
+
+def _rejected_edits(balancers: Sequence[_Asked]) -> Iterator[schema.Difference]:
+    """Yield each balancer whose newest edit is rejected. The error may quote a secret, so it is not gossiped."""
+    for each in balancers:
+        if each.state and each.state.has_rejected_edit:
+            yield _unknown(each, "has rejected an edit of its settings or template: its status says why")
 
 
 def _missing_sets(balancers: Sequence[_Asked]) -> Iterator[schema.Difference]:

@@ -283,6 +283,7 @@ class BalancerState:
     """The first of the rule sets that members name, and that its settings lack."""
     settings_digest: str = ""
     applied: Applied | None = None
+    has_rejected_edit: bool = False
 
     def covers(self, service: str) -> bool:
         """Return whether `digests` is authoritative for this service, even if it has no entry."""

@@ -7,6 +7,7 @@ from ipaddress import ip_address
 from rosterd.api.balancers import alive_balancers, balancers_answer, lasting, own_state, rule_differences, rule_groups
 from rosterd.api.schema import Balancers
 from rosterd.model.member import Applied, BalancerState
+from rosterd.serf.queries.balancer_query import payload_of, state_in
 from rosterd.serf.queries.rules_query import RuleList
 from testbed.members import record, table_of
 from testbed.reports import at_work
@@ -40,6 +41,15 @@ def test_balancers_that_serve_the_same_agree() -> None:
     assert found["agree"]
     assert sentences(found) == lasting(found) == []
     assert [(each["name"], each["is_self"]) for each in found["balancers"]] == [("lb1", True), ("lb2", False)]
+
+
+def test_balancer_with_a_rejected_edit_is_named_without_the_error_and_raises_no_alert() -> None:
+    good, rejected = (payload_of(own_state(replace(at_work(), revision_error=error))) for error in ("", "hunter2"))
+    assert b"hunter2" not in rejected
+    assert b'"j"' not in good  # as from 0.13.0
+    found = answer({"lb1": state_in(good), "lb2": state_in(rejected)})
+    assert [each["balancers"] for each in found["differences"]] == [["lb2"]]
+    assert lasting(found) == []
 
 
 def test_settings_are_compared_within_a_version() -> None:

@@ -49,6 +49,7 @@ def payload_of(state: BalancerState) -> bytes:
         "e": state.settings_digest,
         "x": state.missing_sets[:MAX_MISSING_SETS],
         "f": state.applied and _fields_of(state.applied),
+        "j": state.has_rejected_edit,
     }
     present = {key: value for key, value in optional.items() if value}
     return with_digests(required | present, state.digests)
@@ -127,6 +128,7 @@ def state_in(payload: bytes) -> BalancerState:
         settings_digest=_optional_word(response, "e"),
         missing_sets=_words(response.get("x", [])),
         applied=_applied_in(response["f"]) if "f" in response else None,
+        has_rejected_edit=response.get("j") is True,
     )
 
 
