@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from rosterd.certificates.acme.schedule import Schedule
 from rosterd.certificates.changes import CertificateFile
 from rosterd.config.listeners import Listeners
+from rosterd.config.review.harms import NamedHarm
 from rosterd.config.templates.service_facts import assumed_facts
 from rosterd.members.flap_damping import Penalties
 from rosterd.members.table import Table
@@ -132,6 +133,7 @@ class Report:
     live_edit: str | None = None
     """The copy of someone's edit of the generated file, while HAProxy runs that."""
     stale_mounts: tuple[StaleMount, ...] = ()
+    new_harms: tuple[NamedHarm, ...] = ()
     paused_containers: tuple[str, ...] = ()
     own_name: str = ""
     """The Serf name of the local agent; empty until it has responded."""

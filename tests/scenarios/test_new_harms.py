@@ -1,4 +1,4 @@
-"""Which harmful findings fail `rosterd check`, and how findings that repeat are printed."""
+"""Which harmful findings fail `rosterd check`, which of them the status names, and how repeats are printed."""
 
 import pytest
 
@@ -49,6 +49,30 @@ def test_unequal_weights_are_a_warning_with_a_written_weight_or_under_rosterctl(
     balancer.daemon.program = PROGRAM  # a fork would keep the set-up of its parent
     balancer.daemon.environ = {BY_ROSTERCTL: "1"}
     assert levels_of(balancer) == {"unequal-weights": "warning"}
+
+
+def named_in(balancer):
+    return {each["id"]: each["place"].rpartition("/")[2] for each in balancer.daemon.status()["new_findings"]}
+
+
+def test_status_names_the_new_harm_of_a_saved_edit_until_an_edit_removes_it(balancer):
+    with_old_harm = HEAD + backend("nodes", OLD_LINE, options="check")
+    with_new_harm = f"global\nlog /nowhere/hunter2 local0\n{with_old_harm}"
+    balancer.edit_template(with_old_harm)
+    balancer.start()
+    balancer.wait_served(balancer.add_web())
+
+    balancer.edit_template(with_new_harm)
+    balancer.until(lambda: named_in(balancer) == {"lost-log": "haproxy.cfg.j2:2"}, "the new finding alone")
+    (problem,) = (each for each in balancer.daemon.status()["problems"] if each["kind"] == "new finding")
+    assert (problem["subject"], problem["severity"]) == ("lost-log", "warning")
+    assert "hunter2" not in f"{balancer.daemon.status()}{balancer.daemon.log}"
+
+    balancer.edit_template(f"# a later edit\n{with_new_harm}")
+    balancer.until(lambda: named_in(balancer) == {"lost-log": "haproxy.cfg.j2:3"}, "the finding at its new line")
+    balancer.edit_template(with_old_harm)
+    balancer.until(lambda: not named_in(balancer), "the end of the finding")
+    balancer.daemon.only_event("config.harm_found", findings=["lost-log"])
 
 
 def test_finding_of_many_backends_is_printed_once_and_names_no_sample(balancer):

@@ -82,6 +82,8 @@ SCENES: dict[str, Json] = {
     "restart needed": {"awaits_restart": ["log.level"]},
     "RPC key": {"awaits_restart": ["serf.auth_key"], "restart_drops_rpc_key": True},
     "stale mount": {"stale_mounts": [{"file": "/etc/haproxy.cfg.j2", "renamed_to": "haproxy.cfg.j2~"}]},
+    "new finding": {"new_findings": [{"id": "lost-log", "place": "a.j2:3", "total": 1, "warning": True}]},
+    "lasting finding": {"new_findings": [{"id": "unequal-weights", "place": "a.j2:9", "total": 9, "warning": False}]},
     "hand edit": {"live_edit": "/var/lib/rosterd/haproxy.cfg.edited"},
     "futile reload": {"plan": {key: [{"kind": "structure", "detail": QUOTED}] for key in ("left", "survived")}},
     "host": {"host_problems": [{"host": "web1", "container": "", "reason": "no room"}]},

@@ -144,7 +144,7 @@ class Balancers(TypedDict):
     """All balancers of the cluster: members with the tag role=balancer that are alive or have failed."""
 
     agree: bool
-    """True if all of them respond, and have the same servers and rules."""
+    """True if all of them respond, have the same servers and rules, and none has rejected an edit."""
     differences: list[Difference]
     """How they differ; empty if they agree."""
     balancers: list[Balancer]
@@ -395,6 +395,19 @@ class StaleMount(TypedDict):
     """Its path as the daemon sees it."""
     renamed_to: str
     """Name that it now has on the host, such as that of an editor's backup; empty if it is deleted there."""
+
+
+class NewFinding(TypedDict):
+    """A finding for which `rosterd check` would have refused an edit that is applied."""
+
+    id: str
+    """Its id, such as `unequal-weights`."""
+    place: str
+    """The file and line, or the key of the settings, of one finding with this id."""
+    total: int
+    """Number of findings with this id."""
+    warning: bool
+    """True in the first hour after that edit; then it no longer fails `status --check`."""
 
 
 class ChangedFile(TypedDict):
@@ -1228,6 +1241,8 @@ class Facts(TypedDict):
     """The folders of this balancer whose disk has no space or no inodes left."""
     stale_mounts: list[StaleMount]
     """Files that are mounted alone, and that the host has replaced since, so that no edit of them arrives."""
+    new_findings: list[NewFinding]
+    """Errors of `rosterd check` that edits have brought since the daemon's start, and that remain; one for each id."""
     paused_containers: list[str]
     """The ids of this balancer's other containers that take requests without a daemon, until a replacement ends."""
     deploys: list[Deploy]

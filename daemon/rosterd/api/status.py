@@ -590,6 +590,7 @@ def status_frame(
         "crashing": crashing_answer(report),
         "full_disks": list(report.full_disks),
         "stale_mounts": [{"file": each.file, "renamed_to": each.renamed_to} for each in report.stale_mounts],
+        "new_findings": _new_findings(report),
         "awaits_restart": list(report.pending_restart.keys),
         "restart_drops_rpc_key": report.pending_restart.drops_rpc_key,
         "live_edit": report.live_edit,
@@ -726,6 +727,17 @@ def _other_certificate(file: CertificateFile, now: float) -> schema.OtherCertifi
         "expires_in_s": None if at is None else round(at - now),
         "error": file.error,
     }
+
+
+def _new_findings(report: Report) -> list[schema.NewFinding]:
+    """Return one row for each id, however many backends have the finding."""
+    rows: dict[str, schema.NewFinding] = {}
+    for each in report.new_harms:
+        harm = each.harm
+        row = rows.setdefault(harm.id, {"id": harm.id, "place": harm.place, "total": 0, "warning": False})
+        row["total"] += 1
+        row["warning"] |= each.is_warning(report.now)
+    return list(rows.values())
 
 
 def _missing_node(node: MissingNode, silent: Collection[str]) -> schema.MissingNode:

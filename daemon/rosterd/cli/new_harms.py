@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -30,7 +30,7 @@ def reviewed(
     renderer: Renderer, revision: ConfigRevision, settings_file: Path | None, options: Options
 ) -> list[Finding]:
     """Return the findings of the review, in which only the errors have a `harm`."""
-    findings = _findings_of(renderer, revision, options)
+    findings = findings_of(renderer, revision, options)
     if options.lacks_secrets:  # this is not the balancer's machine
         findings = [each._replace(harm="") if each.kind in _OF_THIS_MACHINE else each for each in findings]
     if options.harms is Harms.ALWAYS or not any(each.harm for each in findings):
@@ -38,11 +38,16 @@ def reviewed(
     excused = findings
     if options.harms is Harms.IF_NEW:
         excused = _excused(findings, renderer, revision.settings, settings_file, options)
+    return excusing(findings, excused)
+
+
+def excusing(findings: Iterable[Finding], excused: Iterable[Finding]) -> list[Finding]:
+    """Return the findings, without a `harm` where `excused` has the same one."""
     known = {(each.kind, each.harm) for each in excused}
     return [each._replace(harm="") if (each.kind, each.harm) in known else each for each in findings]
 
 
-def _findings_of(renderer: Renderer, revision: ConfigRevision, options: Options) -> list[Finding]:
+def findings_of(renderer: Renderer, revision: ConfigRevision, options: Options) -> list[Finding]:
     sampled = revision.with_samples()
     found = asyncio.run(review(renderer, sampled, is_strict=options.is_strict, is_for_init=options.is_for_init))
     return [*found, *unequal_static_weights(revision.settings.services)]
@@ -59,5 +64,5 @@ def _excused(
             return list(findings) if in_use() is Setup.ROSTERCTL else []
         good_settings = with_rule_files(options.good_settings or first_settings(settings_file).last_good)
         if good := asyncio.run(last_good_revision(good_settings, template, renderer)):
-            return _findings_of(renderer, good, options)
+            return findings_of(renderer, good, options)
     return []

@@ -13,6 +13,7 @@ from rosterd.certificates.provider import CertificateProvider
 from rosterd.config.editing.edits import Edits
 from rosterd.daemon.disk_watch import DiskWatch
 from rosterd.daemon.handover_watch import HandoverWatch
+from rosterd.daemon.harm_watch import HarmWatch
 from rosterd.daemon.keepalived_watch import KeepalivedWatch
 from rosterd.daemon.lifecycle import Part
 from rosterd.daemon.mount_watch import MountWatch
@@ -39,6 +40,7 @@ class Control:
     mounts: MountWatch
     keepalived: KeepalivedWatch
     handover: HandoverWatch
+    harms: HarmWatch
     notifications: Notifications
     feed: CounterFeed
     clock: Callable[[], float]
@@ -56,6 +58,7 @@ class Control:
             self.mounts.run,
             self.keepalived.run,
             self.handover.run,
+            self.harms.run,
             partial(self.feed.poll_for, self.steering.canaries),
             partial(self.feed.poll_for, self.steering.deploys),
         )
@@ -187,6 +190,7 @@ class Control:
             pending_restart=self.edits.pending_restart,
             full_disks=tuple(map(str, self.disks.full)),
             stale_mounts=self.mounts.stale,
+            new_harms=self.harms.named,
             paused_containers=self.handover.paused,
             checked_by_keepalived=self.keepalived.checked,
         )

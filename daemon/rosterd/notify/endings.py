@@ -305,6 +305,7 @@ _OF_BALANCER: Final[Mapping[str, _Rule]] = {
     kinds.NOT_APPLIED.word: _change,
     kinds.FILE_REJECTED.word: _file,
     kinds.STALE_MOUNT.word: _always("rosterd no longer reads a stale mount at {subject}"),
+    kinds.NEW_FINDING.word: _always("an edit has removed {subject}, or rosterd has restarted with it", is_well=False),
     kinds.HAND_EDIT.word: _hand_edit,
     kinds.RPC_KEY.word: _rpc_key,
     kinds.CLOSED_CHECK_PORT.word: _always("keepalived no longer checks a port without a `bind` line"),

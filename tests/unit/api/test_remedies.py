@@ -22,7 +22,8 @@ TREE = Path(__file__).parents[3]
 
 def test_check_is_suggested_only_for_what_it_reads() -> None:
     """It calls the settings valid while an agent, HAProxy or a certificate fails."""
-    assert {each for each in kinds.KINDS if str(each.command) == "rosterd check"} == {kinds.EDIT_REJECTED}
+    of_files = {kinds.EDIT_REJECTED, kinds.NEW_FINDING, kinds.LASTING_FINDING}
+    assert {each for each in kinds.KINDS if str(each.command) == "rosterd check"} == of_files
 
 
 @pytest.mark.parametrize(

@@ -82,6 +82,8 @@ def acme_now(state):
 
 
 NO_AGENT, RELOAD_DUE = SCENES["agent lost"], SCENES["applying"]
+LASTING_FINDING = {"new_findings": [{"id": "lost-log", "place": "a.j2:3", "total": 1, "warning": False}]}
+
 ENDS = {
     ("HAProxy", "haproxy lost"): {WELL: [{}], LASTS: [SCENES["not ready"]]},
     ("not ready", "not ready"): {WELL: [{}], LASTS: [SCENES["agent stale"]]},
@@ -174,6 +176,7 @@ ENDS = {
         LASTS: [{"changed_files": [{"file": "a.map", "rejected": False, "reason": "", "due_in_s": 9.0}]}],
     },
     ("hand edit", "hand edit"): {WELL: [{}], LASTS: [SCENES["haproxy lost"]]},
+    ("new finding", "new finding"): {UNKNOWN: [{}], LASTS: [LASTING_FINDING]},
     ("stale mount", "stale mount"): {WELL: [{}]},
     ("unfinished replacement", "unfinished replacement"): {WELL: [{}]},
     ("RPC key", "RPC key"): {WELL: [{}], LASTS: [NO_AGENT]},

@@ -72,6 +72,7 @@ class TestStatus:
             "crashing": [],
             "full_disks": [],
             "stale_mounts": [],
+            "new_findings": [],
             "live_edit": None,
             "closed_check_port": None,
             "same_cookies": [],

@@ -121,6 +121,13 @@ def of_configuration(status: schema.Facts) -> Iterator[Problem]:
         yield _problem(kinds.RULES_DIFFER, row["text"])
 
 
+def of_findings(status: schema.Facts) -> Iterator[Problem]:
+    for row in status.get("new_findings", ()):
+        kind = kinds.NEW_FINDING if row["warning"] else kinds.LASTING_FINDING
+        places = first_few([row["place"]], 1, row["total"])
+        yield _problem(kind, f"an edit was applied although it has the error {row['id']}, at {places}", row["id"])
+
+
 def of_restart(status: schema.Facts) -> Iterator[Problem]:
     if status.get("restart_drops_rpc_key"):
         text = "the settings no longer have the RPC key in use, so the daemon's next start may not reach its agent"

@@ -19,6 +19,7 @@ MAX_SHOWN: Final = 20
 
 _DETECTORS: Final = (
     *(balancer.of_parts, balancer.of_gossip, balancer.of_configuration, balancer.of_restart, balancer.of_files),
+    balancer.of_findings,
     hosts.of_hosts,
     *(certificates.of_acme, certificates.of_files, certificates.of_template),
     services.of_other_backends,
