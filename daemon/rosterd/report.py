@@ -12,7 +12,7 @@ from rosterd.config.review.harms import NamedHarm
 from rosterd.config.templates.service_facts import assumed_facts
 from rosterd.members.flap_damping import Penalties
 from rosterd.members.table import Table
-from rosterd.model import Action, Address, Endpoint, Member, Running, RunningServer, ServerKey
+from rosterd.model import Action, Address, Balancer, Endpoint, Member, Running, RunningServer, ServerKey
 from rosterd.model.backend_facts import BackendFacts
 from rosterd.model.changed_files import ChangedFile, RequestedReloads, RunTimeCount
 from rosterd.model.fingerprint import Generation
@@ -116,6 +116,8 @@ class Report:
     unused_tags: UnusedTags = field(default_factory=dict)
     host_problems: tuple[HostProblem, ...] = ()
     missing_nodes: tuple[MissingNode, ...] = ()
+    kept_balancers: tuple[Balancer, ...] | None = None
+    """The absent balancers that the template still gets; None if it names no balancers."""
     manual_notes: Mapping[ServerKey, StoredState] = field(default_factory=dict)
     """The manual states of members that have no server at present."""
     away: Mapping[ServerKey, AwayLine] = field(default_factory=dict)

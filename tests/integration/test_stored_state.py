@@ -19,6 +19,7 @@ from rosterd.config.editing.last_good import GoodTemplate
 from rosterd.config.templates.template import Template
 from rosterd.daemon.maintenance import Maintenance
 from rosterd.daemon.manual_states_file import ManualStatesFile
+from rosterd.members.known_balancers import KnownBalancers
 from rosterd.model import AdminState, Snapshot
 from rosterd.model.counters import Sample
 from rosterd.notify.messenger import BalancerAccess, Messenger
@@ -26,6 +27,7 @@ from rosterd.notify.store import Store as MessageStore
 from rosterd.proxy.referenced_files.references import Reference
 from rosterd.proxy.referenced_files.store import Store
 from rosterd.proxy.referenced_files.tracker import FileTracker
+from rosterd.reconcile.decide.balancer_keeper import BalancersFile
 from rosterd.reconcile.decide.guard_file import GuardFile
 from rosterd.reconcile.manual.states import Lasting
 from rosterd.reconcile.manual.stored import StoredStates
@@ -89,6 +91,10 @@ async def prove_two_edits_of_overrides(owner):
 
 async def write_a_machine_off(owner):
     await GuardFile(owner.folder, owner.writers).save(frozenset({("nodes", "web1")}))
+
+
+async def lose_a_balancer(owner):
+    BalancersFile(owner.folder, owner.writers).save_soon(KnownBalancers(failed=frozenset({"lb2"})))
 
 
 async def take_a_machine_out(owner):
@@ -193,6 +199,7 @@ ROWS = {
     "last-good.cfg.j2": (prove_a_template, "template.backup_failed", "the proven template"),
     "last-good.overrides.json": (prove_two_edits_of_overrides, "settings.backup_failed", '"level": "debug"'),
     "guard.json": (write_a_machine_off, "guard.backup_failed", '"member": "web1"'),
+    "balancers.json": (lose_a_balancer, "balancers.backup_failed", '"lb2"'),
     "manual-states.json": (take_a_machine_out, "manual_states.backup_failed", '"state": "maint"'),
     "declared-services.json": (declare_a_site, "claims.backup_failed", "shop.test"),
     "maintenance.json": (close_a_site, "maintenance.backup_failed", '"shop"'),

@@ -57,7 +57,7 @@ def test_template_makes_servers_of_another_zone_backups_by_their_tag(balancer: B
 
 
 def test_peers_section_follows_the_balancers(balancer: Balancer) -> None:
-    """It has this balancer and each other one, from its join to its leave."""
+    """It has this balancer and each other one, from its join until it is forgotten."""
     balancer.edit_template(recipes()["tables-that-balancers-share"])
     balancer.start()
     web = balancer.add_web()
@@ -71,6 +71,8 @@ def test_peers_section_follows_the_balancers(balancer: Balancer) -> None:
         )
         balancer.until(lambda: "lb-2" in balancer.haproxy.ask("show peers"), "the peer in HAProxy")
         other.interrupt()
+        balancer.until(lambda: balancer.daemon.status()["kept_balancers"], "the leave")
+        assert balancer.daemon.command("forget", "lb-2").returncode == 0
         balancer.until(lambda: peers_in(balancer) == [own], "the removal of the other balancer")
         balancer.wait_converged()
     assert "lb-2" not in balancer.haproxy.ask("show peers")

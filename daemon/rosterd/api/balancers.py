@@ -106,7 +106,15 @@ def balancers_answer(
         "agree": not differences,
         "differences": differences,
         "balancers": [_row(each, is_self=_is_self(each, report)) for each in found],
+        "kept": kept_answer(report) or [],
     }
+
+
+def kept_answer(report: Report) -> list[schema.KeptBalancer] | None:
+    """Return the absent balancers that the template still gets; None if it names no balancers."""
+    if report.kept_balancers is None:
+        return None
+    return [{"name": each.name, "address": str(each.address)} for each in report.kept_balancers]
 
 
 def _is_self(balancer: _Asked, report: Report) -> bool:

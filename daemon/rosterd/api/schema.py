@@ -140,6 +140,15 @@ class RuleDifference(TypedDict):
     """The difference in words."""
 
 
+class KeptBalancer(TypedDict):
+    """A balancer that has left or failed, and that stays in the template's variable `balancers`."""
+
+    name: str
+    """Name of its node, which `rosterd forget` takes."""
+    address: str
+    """Last address of its agent."""
+
+
 class Balancers(TypedDict):
     """All balancers of the cluster: members with the tag role=balancer that are alive or have failed."""
 
@@ -149,6 +158,8 @@ class Balancers(TypedDict):
     """How they differ; empty if they agree."""
     balancers: list[Balancer]
     """The balancers, ordered by name."""
+    kept: list[KeptBalancer]
+    """The absent balancers that this one's template still gets; at most 16."""
 
 
 class Certificate(TypedDict):
@@ -1227,6 +1238,8 @@ class Facts(TypedDict):
     """What is wrong on the Docker hosts; at most 100."""
     missing_nodes: list[MissingNode]
     """Machines that have been missing for between a minute and a week, or that refuse to join; at most 64."""
+    kept_balancers: list[KeptBalancer] | None
+    """The absent balancers that the template still gets; at most 16, and null if it names no balancers."""
     manual_notes: list[ManualNote]
     """Manual states of members that are away; at most 100."""
     still_out: list[StillOut]

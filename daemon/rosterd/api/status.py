@@ -9,6 +9,7 @@ from typing import Literal, cast
 
 from rosterd.api import schema
 from rosterd.api.acme import acme_answer
+from rosterd.api.balancers import kept_answer
 from rosterd.api.exclusions import (
     MAX_NAMES,
     barred_answer,
@@ -583,6 +584,7 @@ def status_frame(
         "declaration_errors": declaration_errors_answer(report),
         "host_problems": host_problems_answer(report),
         "missing_nodes": [_missing_node(each, silent_nodes) for each in report.missing_nodes],
+        "kept_balancers": kept_answer(report),
         "manual_notes": notes_answer(report),
         "still_out": still_out_answer(report),
         "silent_nodes": silent_answer(report, silent),

@@ -45,11 +45,14 @@ from rosterd.errors import (
     RosterdError,
     SettingsError,
 )
+from rosterd.members.known_balancers import KnownBalancers, updated, with_absent
 from rosterd.members.table import BALANCER_ROLE, EMPTY, Table, advance, inherit
 from rosterd.model import (
     Address,
     AdminState,
     Backend,
+    Balancer,
+    Balancers,
     Desired,
     Entry,
     Member,
@@ -326,9 +329,19 @@ def _applied_service(row: schema.Service) -> ServiceSettings | None:
 
 def _beside_others(revision: ConfigRevision, table: Table, status: schema.Status) -> ConfigRevision:
     """Return the revision with the balancers of the table; a file of members does not say which one is this."""
-    own = status.get("agent", {}).get("address")
     closed = frozenset(each["name"] for each in status.get("services", ()) if each.get("maintenance"))
-    return revision.beside(table, ip_address(own) if own else None).closing(closed)
+    return revision.beside(_balancers(table, status)).closing(closed)
+
+
+def _balancers(table: Table, status: schema.Status) -> Balancers:
+    """Return the balancers of the table. Only a daemon whose template names them knows those that have left."""
+    address = status.get("agent", {}).get("address")
+    here = [table.entries[name] for name in table.alive_at.get(ip_address(address), ())] if address else []
+    found = updated(KnownBalancers(), table.entries.values(), table, next(iter(here), None)).for_template()
+    kept = status.get("kept_balancers")
+    if kept is None:
+        return found
+    return with_absent(found, (Balancer(each["name"], ip_address(each["address"]), is_alive=False) for each in kept))
 
 
 def _with_declared(revision: ConfigRevision, table: Table, view: PolicyInput, *, remembers: bool) -> ConfigRevision:

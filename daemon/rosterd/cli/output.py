@@ -109,6 +109,9 @@ def print_balancers(answer: schema.Balancers) -> None:
     for row in answer["balancers"]:
         if applied := row.get("applied"):
             _print_line(f"{row['name']}: files {applied['digest']}, applied by {applied['by']} at {applied['at']}")
+    for kept in answer.get("kept", ()):  # an older daemon lacks the key
+        remedy = f"if it is gone for good, run `{advice.rosterd('forget', kept['name'])}`"
+        _print_line(f"{kept['name']} at {kept['address']} is absent, and stays in the template's `balancers`; {remedy}")
     for difference in answer["differences"]:
         _print_line(f"! {difference['text']}")
 

@@ -77,5 +77,6 @@ class ForgetAnswers:
     async def _forget_machine(self, name: str) -> bool:
         had_servers = self.commands.forget_machine(name)
         had_exact_name = self.names.free(name)
+        was_balancer = self.commands.forget_balancer(name)
         was_missing = await self.missing.give_up(name)
-        return had_servers or had_exact_name or was_missing
+        return had_servers or had_exact_name or was_balancer or was_missing

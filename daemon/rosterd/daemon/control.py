@@ -121,6 +121,7 @@ class Control:
             returned_notes=loop.manual.of_returned_members,
             # decided
             table=loop.membership.table,
+            kept_balancers=loop.balancers.absent,
             penalties=loop.membership.penalties,
             template_servers=loop.membership.template_servers,
             view=view,

@@ -335,7 +335,7 @@ UNKNOWN_BALANCERS = Balancers(Balancer("localhost", IPv4Address("127.0.0.1")), (
 
 
 def balancers_of(table: Table, own: Address | None) -> Balancers:
-    """Return the members tagged `role=balancer`, for templates that name them, such as in a `peers` section.
+    """Return the members tagged `role=balancer`, for certificates. Templates get those of `known_balancers.py`.
 
     `own` is the local agent's address, if known. A failed balancer stays, since it usually comes back; one that left
     goes. A balancer in a container has a new Serf name after each restart, so several members may have one node name.
@@ -348,14 +348,15 @@ def balancers_of(table: Table, own: Address | None) -> Balancers:
         and entry.subject.role == BALANCER_ROLE
         and entry.status not in _LEFT_ITSELF
     ]
-    candidates.sort(key=lambda candidate: _recency(candidate[0]))
+    candidates.sort(key=lambda candidate: recency(candidate[0]))
     by_node = {entry.node: Balancer(entry.node, address) for entry, address in candidates}  # the last one counts
     this = next((each for each in by_node.values() if each.address == own), UNKNOWN_BALANCERS.this)
     others = tuple(each for _, each in sorted(by_node.items()) if each is not this)
     return Balancers(this, others)
 
 
-def _recency(entry: Entry) -> tuple[bool, float, str]:
+def recency(entry: Entry) -> tuple[bool, float, str]:
+    """Return a sort key by which an alive member comes last, and then the newest."""
     return entry.status is Status.ALIVE, entry.since, entry.name
 
 

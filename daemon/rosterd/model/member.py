@@ -170,6 +170,8 @@ class Member:
 class Balancer:
     name: str
     address: Address
+    is_alive: bool = True
+    """False for one that the template keeps although it has left or failed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from rosterd.reconcile.apply.file_reloads import FileReloads
+from rosterd.reconcile.decide.balancer_keeper import BalancerKeeper
 from rosterd.reconcile.decide.catalog import Catalog
 from rosterd.reconcile.decide.guard import Guard
 from rosterd.reconcile.features import Certificates
@@ -24,6 +25,7 @@ class Commands:
     manual: ManualStates
     guard: Guard
     catalog: Catalog
+    balancers: BalancerKeeper
     wakeup: Wakeup
 
     def reread(self) -> None:
@@ -52,6 +54,10 @@ class Commands:
         had_servers = self.guard.forget_machine(name, self.manual.enabled)
         had_states = self.end_stored_states(name)
         return had_servers or had_states
+
+    def forget_balancer(self, name: str) -> bool:
+        """Take an absent balancer out of the template's variable. Return whether it was there."""
+        return self.balancers.forget(name)
 
     def forget_service(self, name: str) -> str:
         """Give up the routes of a declared service without members. Return "forgotten", "in use" or "unknown"."""

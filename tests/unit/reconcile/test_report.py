@@ -65,6 +65,7 @@ class TestStatus:
             "declaration_errors": [],
             "host_problems": [],
             "missing_nodes": [],
+            "kept_balancers": None,
             "manual_notes": [],
             "still_out": [],
             "silent_nodes": None,

@@ -215,8 +215,7 @@ class Decider:
 
     def _as_of_now(self, revision: ConfigRevision) -> ConfigRevision:
         """Return the revision with the present balancers, closed services and deploys."""
-        own_address = self._membership.own_address(self._agent.snapshot)
-        revision = revision.beside(self._membership.balancers, own_address)
+        revision = revision.beside(self._membership.known_balancers.for_template())
         return revision.closing(self.in_maintenance).steered(self.steering)
 
     def _by_revision(self, view: PolicyInput, revision: ConfigRevision) -> PolicyInput:

@@ -12,6 +12,7 @@ from rosterd.model.layered import changed_keys
 from rosterd.policy import ServersByBackend
 from rosterd.reconcile.checks.connect_checks import ConnectChecks
 from rosterd.reconcile.config_on_disk import ConfigOnDisk
+from rosterd.reconcile.decide.balancer_keeper import BalancerKeeper
 from rosterd.reconcile.decide.decider import Decider
 from rosterd.reconcile.decide.guard import Guard
 from rosterd.reconcile.decide.member_updater import MemberUpdater
@@ -42,6 +43,7 @@ class DecideStage:
     startup: Startup
     disk: ConfigOnDisk
     members: MemberUpdater
+    balancers: BalancerKeeper
     services: ServiceUpdater
     manual: ManualStates
     guard: Guard
@@ -91,6 +93,7 @@ class DecideStage:
         if self.decisions.outcome is None:
             self._start_from_file()
         await self._update_members_and_services(now)
+        self.balancers.update()
         self._update_manual_states(now)
         self._update_steering(now)
         outcome = await self._outcome(now)

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from rosterd.escaping import shown_name
 from rosterd.members.flap_damping import DampedMembers, DampingLimits, Penalties, Service, updated_penalties
+from rosterd.members.known_balancers import KnownBalancers
 from rosterd.members.table import BALANCER_ROLE, EMPTY, Table, advance, advance_incrementally, inherit
 from rosterd.members.validation import NO_RULES, TaggedService, TagRules, may_have_service_tags
 from rosterd.model import (
@@ -40,6 +41,8 @@ class Membership:
         """Static servers: the template defines them, and the loop neither adds nor removes them."""
         self.own_weights: frozenset[str] = frozenset()
         """The services in which each balancer has weights of its own."""
+        self.known_balancers = KnownBalancers()
+        """The balancers for the template, which include absent ones."""
         self._applied: Snapshot | None = None
         """The reply that the table was last updated from."""
         self._compared: _Comparison | None = None
@@ -62,6 +65,11 @@ class Membership:
             self._balancers = replace(EMPTY, entries=unchanged | found)
         self._searched_for_balancers = self.table
         return self._balancers
+
+    @property
+    def agent_name(self) -> str | None:
+        """The name of the agent from whose reply the table was last updated; None before the first reply."""
+        return shown_name(self._applied.agent) if self._applied else None
 
     def own_address(self, snapshot: Snapshot | None) -> Address | None:
         """Return the address of the member whose agent has sent this reply; None while that is not known."""
