@@ -11,6 +11,7 @@ from rosterd.config.listeners import Listeners
 from rosterd.config.review.harms import NamedHarm
 from rosterd.config.templates.service_facts import assumed_facts
 from rosterd.members.flap_damping import Penalties
+from rosterd.members.node_entries import NodeEntry
 from rosterd.members.table import Table
 from rosterd.model import Action, Address, Balancer, Endpoint, Member, Running, RunningServer, ServerKey
 from rosterd.model.backend_facts import BackendFacts
@@ -118,6 +119,9 @@ class Report:
     missing_nodes: tuple[MissingNode, ...] = ()
     kept_balancers: tuple[Balancer, ...] | None = None
     """The absent balancers that the template still gets; None if it names no balancers."""
+    node_entries: tuple[NodeEntry, ...] = ()
+    entry_names: Mapping[str, str] = field(default_factory=dict)
+    """The names of their nodes, by digest."""
     manual_notes: Mapping[ServerKey, StoredState] = field(default_factory=dict)
     """The manual states of members that have no server at present."""
     away: Mapping[ServerKey, AwayLine] = field(default_factory=dict)

@@ -4,6 +4,8 @@ import json
 
 from tests.compat.releases import PRESENT, ShippedBalancer
 
+LAST_WITHOUT_ENTRIES = "a6818b60"
+
 
 def takes_traffic(balancer, node):
     server = balancer.running_server(node.name)
@@ -60,3 +62,30 @@ def test_balancers_of_two_releases_respond_to_each_other(tmp_path_factory, insta
             balancer.succeed(release, "ready", nodes[0].name, "--timeout", "30")
             for each in (old, new):
                 each.wait_served(*nodes)
+
+
+def test_balancer_of_the_release_passes_an_entry_on_and_follows_after_its_upgrade(tmp_path_factory, installed):
+    earlier = installed(LAST_WITHOUT_ENTRIES)
+    with (
+        ShippedBalancer(tmp_path_factory.mktemp("b"), earlier) as old,
+        ShippedBalancer(tmp_path_factory.mktemp("b"), PRESENT) as new,
+    ):
+        new.agent.join = (old.agent.gossip,)
+        old.start()
+        new.start()
+        stock, with_old_handler = old.add_web(), old.add_node(earlier)
+        for balancer in (old, new):
+            balancer.wait_served(stock, with_old_handler)
+        done = new.command(PRESENT, "drain", stock.name, "--timeout", "2")
+        assert (done.returncode, f"{old.agent.name} runs an older rosterd" in done.stderr) == (10, True), done.stderr
+        new.succeed(PRESENT, "weight", with_old_handler.name, "7", "--skip-balancer", old.agent.name)
+        for word in ("maint", "ready"):
+            old.succeed(earlier, word, "--service", "nodes")
+            new.succeed(PRESENT, word, "--service", "nodes")
+        assert (takes_traffic(old, stock), takes_traffic(new, stock)) == (True, False)
+
+        new.switch_to(earlier)  # the way back
+        assert takes_traffic(new, stock)
+        old.switch_to(PRESENT)
+        assert not takes_traffic(old, stock)
+        assert old.running_server(with_old_handler.name).weight == 7

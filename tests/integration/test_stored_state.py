@@ -118,7 +118,7 @@ async def close_a_site(owner):
         parts = loop.parts
     maintenance = Maintenance(
         settings=loop.settings,
-        agent=parts.agent,
+        state=parts.state,
         rollout=parts.rollout,
         close_services=parts.decider.close_services,
         wakeup=parts.wakeup,

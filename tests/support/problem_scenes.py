@@ -144,6 +144,18 @@ SCENES: dict[str, Json] = {
     "overloaded": site("busy", DOWN, overloaded=True),
     "missing but serving": silent("web5"),
     "no gossip": silent("web6", "web7", guard="most failed"),
+    "set for a node": {
+        "node_entries": [
+            {
+                "node": "web8",
+                "target": "web8",
+                "tag": "state",
+                "value": "drain",
+                "user": "ann",
+                "at": "2027-01-08T22:00:00Z",
+            }
+        ]
+    },
     "still out": {"still_out": [{"node": "web8", "services": ["nodes"], "returned_at": "2027-01-01T00:00:00Z"}]},
     "no tags": {"untagged": ["web9"]},
 }

@@ -19,6 +19,7 @@ from rosterd.api.acme import acme_stages, is_redirected
 from rosterd.api.announced_address import doubt_about, had_failed_before_start, was_never_reached, with_cause
 from rosterd.api.explain_rules import maintenance, missing_auth_server, redirect_of, verdicts
 from rosterd.api.manual_notes import notes_answer
+from rosterd.api.node_entries import entries_answer, entry_text, how_to_end_entry
 from rosterd.api.problems.gossip_words import RESTORE_TAGS, restore_gossip
 from rosterd.api.problems.manual_notes import how_to_end, joint_notes, note_text
 from rosterd.api.silent_nodes import silent_answer, still_serves
@@ -107,6 +108,8 @@ def stages_of(report: Report, entry: Entry, only: str = "") -> Iterator[Stage]:
         yield _fails("tags", "unknown: HAProxy had this server when rosterd started, and Serf has not listed it yet")
         return
     yield _passes("tags", " ".join(f"{tag}={value}" for tag, value in sorted(entry.subject.tags.items())))
+    for row in entries_answer(report, entry.record) if entry.record else ():
+        yield _passes("tags", f"{entry_text(row)}; {how_to_end_entry(row)}")
     services = [service for service in report.services if service.matches(entry.subject.tags)]
     errors = [each for each in report.service_table.errors if entry.name in each.members]
     unused = report.unused_tags.get(entry.name, ())

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import TYPE_CHECKING, Any
 
 from rosterd.api.wording import canary_of
 from rosterd.model import AdminState, ServerKey, member_of, members_of
+from rosterd.serf.node_names import Node, Weight
 from rosterd.serf.state_change import NodeResult, NotShown, Shown
 
 if TYPE_CHECKING:  # the command line shows the result, and loads little
@@ -32,7 +33,7 @@ def refusals(outcomes: Iterable[NodeResult], state: AdminState) -> list[str]:
     """Return a line for each node that does not have the state: the reason, and the command to run on the node."""
     return [
         outcome.why
-        if outcome.node.host_agent
+        if outcome.node.host_agent or outcome.is_of_entry
         else f"{outcome.why}; on the node itself: {command_on_node(state, outcome.node.tags)}"
         for outcome in outcomes
         if isinstance(outcome, NotShown)
@@ -127,3 +128,40 @@ def command_on_node(state: AdminState, tags: Iterable[str]) -> str:
     """Return the command that sets these tags to the state when it is run on the node itself."""
     changes = (f"-delete {tag}" if state is AdminState.READY else f"-set {tag}={state.value}" for tag in tags)
     return f"serf tags {' '.join(changes)}"
+
+
+def command_for_weight(outcome: NotShown, weight: Weight) -> str:
+    """Return why a node does not have a weight, with the command to run on the node."""
+    if outcome.node.host_agent or outcome.is_of_entry:
+        return outcome.why
+    changes = (f"-set {tag}={weight.text}" if weight.text else f"-delete {tag}" for tag in outcome.node.weight_tags)
+    return f"{outcome.why}; on the node itself: serf tags {' '.join(changes)}"
+
+
+def has_weight(members: Mapping[str, Any], node: Node, weight: Weight) -> bool:
+    """Return whether the daemon's members have the tags that a node has once it has got this weight."""
+    found = (row["tags"] for row in members["members"] if row["name"] == node.name)
+    expected = {tag: {weight.text} if weight.text else {"", node.weights.get(tag)} for tag in node.weight_tags}
+    return all(tags.get(tag, "") in values for tags in found for tag, values in expected.items())
+
+
+def shares_of(status: schema.Status, node: Node, weight: Weight) -> list[str]:
+    """Return a line for each service of the node, with its part of the weights of the servers that get requests."""
+    lines = []
+    for service in (each for each in status["services"] if not node.services or each["name"] in node.services):
+        own = [row for row in service["servers"] if member_of(row["name"]) == node.name]
+        if not own:
+            continue
+        part = _serving_weight(own)
+        total = _serving_weight(service["servers"])
+        line = f"{service['name']}: {100 * part / (total or 1):.3g} % (weight {part} of {total})"
+        if not part and weight.number != 0:
+            line += ", since it gets no requests now"
+        elif weight.number is not None and not node.services and f"weight.{service['name']}" in node.weights:
+            line += f", since its tag weight.{service['name']} takes precedence"
+        lines.append(line)
+    return lines
+
+
+def _serving_weight(rows: Iterable[schema.Server]) -> int:
+    return sum(row["weight"] for row in rows if row["state"] == "ready" and row["up"])

@@ -360,6 +360,23 @@ class ManualNote(TypedDict):
     """State that an operator has set."""
 
 
+class NodeEntry(TypedDict):
+    """A state or a weight that the balancers keep for a node that cannot set its own tag."""
+
+    node: str | None
+    """Name of the node; null if this balancer has never seen it."""
+    target: str
+    """What commands take to end it: NODE, NODE/SERVICE, or an id if one of these names is not known."""
+    tag: str
+    """The tag as which it acts, such as `state` or `weight.shop`."""
+    value: str
+    """The value of that tag."""
+    user: str
+    """Who has run the command. A long name may be cut."""
+    at: str
+    """When that was, in UTC, to the minute."""
+
+
 class StillOut(TypedDict):
     """A machine whose manual state has outlasted its return by an hour."""
 
@@ -1242,6 +1259,8 @@ class Facts(TypedDict):
     """The absent balancers that the template still gets; at most 16, and null if it names no balancers."""
     manual_notes: list[ManualNote]
     """Manual states of members that are away; at most 100."""
+    node_entries: list[NodeEntry]
+    """The states and weights that the balancers keep for nodes."""
     still_out: list[StillOut]
     """Machines whose manual state has outlasted their return by an hour; at most 100."""
     silent_nodes: SilentNodes | None

@@ -25,6 +25,7 @@ from rosterd.api.exclusions import (
     unused_tags_answer,
 )
 from rosterd.api.manual_notes import notes_answer, still_out_answer
+from rosterd.api.node_entries import entries_answer
 from rosterd.api.other_backends import other_backends_answer
 from rosterd.api.overview import ALL, EVERYTHING, SUSPECT, UNTAGGED, Cut, Overview, Selection, cut
 from rosterd.api.same_cookies import same_cookies_answer
@@ -586,6 +587,7 @@ def status_frame(
         "missing_nodes": [_missing_node(each, silent_nodes) for each in report.missing_nodes],
         "kept_balancers": kept_answer(report),
         "manual_notes": notes_answer(report),
+        "node_entries": entries_answer(report),
         "still_out": still_out_answer(report),
         "silent_nodes": silent_answer(report, silent),
         "untagged": list(overview.members.get((ALL, UNTAGGED), ())[:MAX_NAMES]),

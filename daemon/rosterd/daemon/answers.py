@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -58,6 +58,7 @@ class ForgetAnswers:
     commands: Commands
     missing: MissingSearch
     names: name_query.NameHolders
+    end_entries: Callable[[str], Awaitable[bool]]
     wakeup: Wakeup
 
     async def forget(self, payload: bytes) -> bytes:
@@ -79,4 +80,5 @@ class ForgetAnswers:
         had_exact_name = self.names.free(name)
         was_balancer = self.commands.forget_balancer(name)
         was_missing = await self.missing.give_up(name)
-        return had_servers or had_exact_name or was_balancer or was_missing
+        had_entries = await self.end_entries(name)
+        return had_servers or had_exact_name or was_balancer or was_missing or had_entries

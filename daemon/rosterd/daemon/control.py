@@ -122,6 +122,8 @@ class Control:
             # decided
             table=loop.membership.table,
             kept_balancers=loop.balancers.absent,
+            node_entries=loop.node_entries.all,
+            entry_names=loop.node_entries.names,
             penalties=loop.membership.penalties,
             template_servers=loop.membership.template_servers,
             view=view,

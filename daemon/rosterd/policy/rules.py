@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from itertools import chain, islice
 from typing import Final, NamedTuple
 
+from rosterd.members.node_entries import OUT_BY_ENTRY
 from rosterd.members.table import Table
 from rosterd.members.validation import effective_address
 from rosterd.model import Address, AdminState, Entry, Member, Server, ServerKey, Status, member_of
@@ -481,7 +482,7 @@ class Rules:
             held={hold.name for hold in held},
         )
         return ServiceDecision(
-            servers=tuple(_with_manual_states(name, numbered, view.manual_states)),
+            servers=tuple(_with_manual_states(name, numbered, view.manual_states, self.table)),
             held=held,
             exclusions=(*replaced, *barred, *damped, *displaced, *full),
         )
@@ -534,9 +535,18 @@ def _drain_as_maint(server: Server) -> Server:
 
 
 def _with_manual_states(
-    service: str, servers: Iterable[Server], manual_states: Mapping[ServerKey, AdminState]
+    service: str, servers: Iterable[Server], manual_states: Mapping[ServerKey, AdminState], table: Table
 ) -> Iterator[Server]:
-    """Apply the states that an operator set on HAProxy; a state from the tags takes precedence."""
+    """Apply the states that an operator set on HAProxy; a state from the tags takes precedence, but no node entry."""
     for server in servers:
-        state = manual_states.get((service, server.name), AdminState.READY) if server.weight else server.state
+        manual = manual_states.get((service, server.name))
+        if manual is not None and not server.weight and _is_out_by_entry(table.entry_of(server.name)):
+            # A manual state needs a weight. The least one lets few requests through between its end and the next poll.
+            yield replace(server, state=manual, weight=1)
+            continue
+        state = (manual or AdminState.READY) if server.weight else server.state
         yield server if server.state is state else replace(server, state=state)
+
+
+def _is_out_by_entry(entry: Entry | None) -> bool:
+    return entry is not None and isinstance(entry.subject, Member) and OUT_BY_ENTRY in entry.subject.tags

@@ -14,21 +14,38 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Final
+from typing import Final, TypeAlias
 
 from rosterd.errors import NodeUnknown
 from rosterd.escaping import printable
 from rosterd.members.hosts import host_of, hosts_in, matches_name
+from rosterd.members.node_entries import STATE, WEIGHT, tag_of
 from rosterd.members.validation import NAME, stripped_tags, valid_node
 from rosterd.model import AdminState, MemberRecord, member_of
 
 MAX_NAMES_SHOWN: Final = 20
 """Maximum number of names that the error for an unknown name lists."""
 
-STATE: Final = "state"
-"""The tag that takes a node out of service; `state.SERVICE` does so for one service."""
-
 _ALIVE: Final = "alive"
+
+
+@dataclass(frozen=True, slots=True)
+class Weight:
+    """The tag `weight` that a command asks for; None for no tag."""
+
+    number: int | None
+
+    @property
+    def value(self) -> str:
+        """Its word in a query, as that of a state."""
+        return f"{WEIGHT}={self.text}"
+
+    @property
+    def text(self) -> str:
+        return "" if self.number is None else str(self.number)
+
+
+Wanted: TypeAlias = AdminState | Weight
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +65,8 @@ class Node:
     """The services that the command selects; empty for the whole node."""
     host_agent: str = ""
     """For a container, the Serf name of its host, which sets its state; empty for a node with an agent of its own."""
+    weights: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """The tags `weight` and `weight.SERVICE`."""
 
     def __str__(self) -> str:
         return self.path if self.node == self.name else f"{self.path} ({self.name})"
@@ -62,8 +81,15 @@ class Node:
         """The tags that hold the state for the selected services."""
         return tuple(f"{STATE}.{service}" for service in self.services) or (STATE,)
 
-    def shows(self, state: AdminState, services: tuple[str, ...]) -> bool:
-        """Return whether the tags for these services have this state; without services, the plain tag."""
+    @property
+    def weight_tags(self) -> tuple[str, ...]:
+        """The tags that hold the weight for the selected services."""
+        return tuple(tag_of(WEIGHT, service) for service in self.services or [""])
+
+    def shows(self, state: Wanted, services: tuple[str, ...]) -> bool:
+        """Return whether the tags for these services have this state or weight; without services, the plain tag."""
+        if isinstance(state, Weight):
+            return all(self.weights.get(tag_of(WEIGHT, service), "") == state.text for service in services or [""])
         if not services:
             return self.state == state.value
         return all(self.service_states.get(service, AdminState.READY.value) == state.value for service in services)
@@ -91,6 +117,7 @@ def nodes_of(records: Iterable[MemberRecord]) -> tuple[Node, ...]:
             state=state,
             service_states=service_states,
             host_agent=host.agent if host else "",
+            weights=_weights(record),
         )
         nodes.append(node)
     return tuple(sorted(nodes, key=lambda node: (node.node, node.name)))
@@ -194,3 +221,8 @@ def _states(record: MemberRecord) -> tuple[str, Mapping[str, str]]:
     prefix = f"{STATE}."
     by_service = {tag.removeprefix(prefix): state for tag, state in states.items() if tag.startswith(prefix)}
     return states.get(STATE, AdminState.READY.value), by_service
+
+
+def _weights(record: MemberRecord) -> Mapping[str, str]:
+    tags = stripped_tags(record.tags).items()
+    return {printable(tag): printable(value) for tag, value in tags if tag.startswith(WEIGHT.encode())}

@@ -30,6 +30,7 @@ BALANCER_COMMANDS: Final = {
     "drain": "Stop sending new requests to containers, or to a host.",
     "maint": "Put containers or a site into maintenance.",
     "ready": "End a drain or a maintenance.",
+    "weight": "Change a container's share of the requests.",
     "watch": "Tell whether containers fail more requests than the others.",
     "forget": "Remove a site that has no containers.",
     "check": "Validate the settings that the balancer has.",

@@ -211,7 +211,7 @@ MAINTENANCE: Final = Needs(
     on_replaces_all_hosts=True,
 )
 
-_REACH_ALL_BALANCERS: Final = ("drain", "maint", "ready", "watch", "forget", "keys")
+_REACH_ALL_BALANCERS: Final = ("drain", "maint", "ready", "weight", "watch", "forget", "keys")
 """--on only chooses the balancer that passes these on."""
 RUN_ON_EACH_BALANCER: Final = ("reload", "notify")
 _ARCHIVED: Final = "a balancer's key, certificates and sites, for all projects, and on no project's data"

@@ -67,6 +67,7 @@ class TestStatus:
             "missing_nodes": [],
             "kept_balancers": None,
             "manual_notes": [],
+            "node_entries": [],
             "still_out": [],
             "silent_nodes": None,
             "untagged": [],

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from rosterd.api import wording
+from rosterd.api.node_entries import entry_text, how_to_end_entry
 from rosterd.api.problems import kinds
 from rosterd.api.problems.gossip_words import RESTORE_TAGS
 from rosterd.api.problems.kinds import Kind, Problem
@@ -155,3 +156,9 @@ def of_members(status: schema.Facts) -> Iterator[Problem]:
     for stray in status.get("stray_states", ()):
         text = f"{stray['node']} is not kept out by {' '.join(stray['tags'])}: there is no such service here"
         yield Problem(kinds.STRAY_STATE, stray["node"], text, node=stray["name"])
+
+
+def of_entries(status: schema.Facts) -> Iterator[Problem]:
+    for row in status.get("node_entries", ()):
+        node = row["node"] or "a node that is away"
+        yield Problem(kinds.NODE_ENTRY, row["target"], f"{node}: {entry_text(row)}; {how_to_end_entry(row)}")

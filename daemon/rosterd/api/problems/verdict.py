@@ -28,6 +28,7 @@ _DETECTORS: Final = (
     servers.of_cookies,
     hosts.of_missing_nodes,
     of_manual_notes,
+    servers.of_entries,
 )
 """In the order in which their problems are listed."""
 

@@ -33,6 +33,7 @@ from typing import TYPE_CHECKING
 
 from rosterd.api.node_states import too_few_left
 from rosterd.cli.cluster import AgentAccess, Cluster, announce_act, cluster_for, node_errors, status_and_members
+from rosterd.cli.node_changes import set_state, with_entry_states
 from rosterd.cli.rolling.lost_states import LostStates, watching_states
 from rosterd.cli.rolling.watch import Watch, watch_in
 from rosterd.errors import DaemonUnreachable, NodeError, NodeUnknown, NodeUnmoved, RollStopped, RosterdError
@@ -198,7 +199,9 @@ async def _restart(
     kept.difference_update(group)
     before = dict(zip(group, await cluster.joined(group, 0), strict=True))
     served = {name for name in group if not has_no_service(waiter.last[name])}
-    batch = _Batch(roll, cluster, before, served, kept)
+    as_served = zip(group, await with_entry_states(cluster, list(before.values())), strict=True)
+    ours = [name for name, node in as_served if node.shows(AdminState.READY, ())]
+    batch = _Batch(roll, cluster, before, ours=ours, served=served, kept=kept)
     try:
         await batch.steps.take_out(group, close=roll.close, lenient=True)
     except (RosterdError, WaitError) as error:
@@ -215,9 +218,16 @@ class _Batch:
     """Nodes that are out at the same time, as they were `before`. Only those that are `served` have health checks."""
 
     def __init__(
-        self, roll: Roll, cluster: Cluster, before: Mapping[str, Node], served: set[str], kept: set[str]
+        self,
+        roll: Roll,
+        cluster: Cluster,
+        before: Mapping[str, Node],
+        *,
+        ours: list[str],
+        served: set[str],
+        kept: set[str],
     ) -> None:
-        self.ours = [name for name, node in before.items() if node.shows(AdminState.READY, ())]
+        self.ours = ours
         """The nodes that the roll drains."""
         self.steps = NodeUpdate(cluster.waiter, self._drain, partial(_end_drain, roll, cluster), roll.wait_s)
         self._roll = roll
@@ -270,11 +280,11 @@ class _Batch:
         return not stays
 
     async def _drain(self, names: Sequence[str]) -> None:
-        await self._cluster.set_state([name for name in names if name in self.ours], AdminState.DRAIN, TIMEOUTS)
+        await set_state(self._cluster, [name for name in names if name in self.ours], AdminState.DRAIN, TIMEOUTS)
 
 
 async def _state(name: str, roll: Roll, cluster: Cluster) -> str:
-    (node,) = await cluster.joined([name], roll.wait_s)
+    (node,) = await with_entry_states(cluster, await cluster.joined([name], roll.wait_s))
     return node.state
 
 
@@ -283,7 +293,7 @@ async def _restore_states(states: LostStates, now: Node, cluster: Cluster) -> No
     states.see(now)
     for path, state in states.gone_in(now).items():
         if path in states.lost:
-            await cluster.set_state([path], state, TIMEOUTS)
+            await set_state(cluster, [path], state, TIMEOUTS)
         else:
             remedy = f"if nobody has ended it, run `{advice.rosterd(state.value, path)}`"
             cluster.waiter.show(f"warning: {path} no longer has its state {state.value}: {remedy}")
@@ -294,7 +304,7 @@ async def _end_drain(roll: Roll, cluster: Cluster, names: Sequence[str]) -> None
     give_up_at = time.monotonic() + roll.wait_s
     while names:
         try:
-            return await cluster.set_state(names, AdminState.READY, TIMEOUTS)
+            return await set_state(cluster, names, AdminState.READY, TIMEOUTS)
         except NodeError:
             if time.monotonic() + INTERVAL_S > give_up_at:
                 raise

@@ -88,7 +88,7 @@ class DecideStage:
         self.connect_checks.close()
 
     async def _decide(self, now: float) -> Goal | None:
-        if not self.startup.may_decide(now):
+        if not self.startup.may_decide(now) or (not self.decisions.server_count and self.members.entries.are_awaited()):
             return None
         if self.decisions.outcome is None:
             self._start_from_file()
@@ -113,6 +113,8 @@ class DecideStage:
 
     async def _update_members_and_services(self, now: float) -> None:
         members_before = self.membership.table
+        if self.members.entries.all != self.members.entries.applied:
+            await self.poll_now()  # an entry's weight 0 would hide a `disable server` sent since the last poll
         await self.members.update(now)
         if self.manual.has_member_gone_since(members_before):
             # An `enable server` from just before the leave must not count as one for a server that is away.

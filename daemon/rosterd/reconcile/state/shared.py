@@ -6,6 +6,7 @@ from rosterd.reconcile.state.agent import AgentState
 from rosterd.reconcile.state.decisions import Decisions
 from rosterd.reconcile.state.haproxy import HAProxyState
 from rosterd.reconcile.state.membership import Membership
+from rosterd.reconcile.state.node_entries import NodeEntries
 
 
 class SharedState:
@@ -14,3 +15,4 @@ class SharedState:
         self.haproxy = HAProxyState(now)
         self.membership = Membership()
         self.decisions = Decisions()
+        self.node_entries = NodeEntries()
