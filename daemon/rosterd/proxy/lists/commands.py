@@ -22,9 +22,10 @@ def sizes_in(reply: bytes) -> dict[str, int]:
     """Return the lists that HAProxy has loaded from files, by its reply to `show acl` or `show map`.
 
     A size counts each entry once for each method that matches against the list. HAProxy leaves out a list that hundreds
-    of rules use, since its line would name them all.
+    of rules use, since its line would name them all. It also counts one less for each entry that it has refused,
+    so a size may have wrapped around.
     """
-    return {os.fsdecode(name): int(size) for name, size in _LISTED.findall(reply)}
+    return {os.fsdecode(name): int(size) if int(size) < 2**63 else 0 for name, size in _LISTED.findall(reply)}
 
 
 class Methods(NamedTuple):
