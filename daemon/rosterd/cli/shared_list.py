@@ -61,8 +61,11 @@ class SharedList:
     async def read(self, within_s: float = ANSWER_WITHIN_S) -> None:
         """Ask until some balancer responds, or the time is over: gossip can lose a query."""
         give_up_at = time.monotonic() + within_s
-        while self._alive and not self._responses and time.monotonic() < give_up_at:
+        while self._alive:
             await self._send(Message(Switches(), change=Change()), self._alive)
+            if self._responses or time.monotonic() >= give_up_at:
+                return
+            await asyncio.sleep(INTERVAL_S)
 
     async def write(self, add: Collection[str], remove: Collection[str], within_s: float) -> None:
         """Return when each balancer has applied the change, or the time is over. Raises ListFull."""

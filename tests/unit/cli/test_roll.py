@@ -20,6 +20,7 @@ from rosterd.errors import DaemonUnreachable, RollStopped
 from rosterd.model.member import ServerUse
 from rosterd.serf import roll_lock
 from rosterd.serf.node_names import Node
+from rosterd.serf.queries.maintenance_query import FOLLOWS, Message, Switches, payload_of
 from rosterd.serf.queries.server_use_query import response_of
 from testbed.serf_fake import FakeAgent, FakeMember
 
@@ -76,6 +77,8 @@ class Cluster:
         return b"ok"
 
     def _use(self, payload: bytes) -> bytes:
+        if payload.startswith(b"{"):
+            return payload_of(Message(Switches(), state=FOLLOWS))
         is_out = payload.decode().strip() in self.drained
         return response_of(
             ServerUse(not is_out, 0, "" if is_out else "serves", "", "out" if is_out else "", services=1)
