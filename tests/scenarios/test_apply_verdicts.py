@@ -18,6 +18,7 @@ SETTINGS, MAP, PEM = "rosterd.toml", "hosts.map", "tls/site.pem"
 HOSTS = ("www.test", "api.test", "old.test")
 AUTHORITY = authority()
 CHECK = "check inter 200ms"
+HELD = "would pass its health check"
 
 FILE = f"""\
 defaults
@@ -69,19 +70,27 @@ BAD = {
     "typo in a map": Row([(MAP, "api.test api", "api.test apj")], ("apj", "no backend has")),
     "typo in a port": Row([(TEMPLATE, ":8000", ":8001")], ("www", "8000 becomes 8001")),
     "expired certificate": Row([(PEM, AUTHORITY.issue("www.test", (-9, -1)).bundle)], (PEM, "expired")),
-    "wrong check": Row([(TEMPLATE, GOOD_CHECK, WRONG_CHECK)], ("nodes", "served before")),
+    "wrong check": Row([(TEMPLATE, GOOD_CHECK, WRONG_CHECK)], ("nodes", HELD)),
     "rename with a wrong check": Row(
-        [RENAME, (TEMPLATE, OLD, CHECKED_OLD.format("legacy", WRONG_CHECK))], ("legacy", "served before")
+        [RENAME, (TEMPLATE, OLD, CHECKED_OLD.format("legacy", WRONG_CHECK))], ("legacy", HELD)
     ),
-    "wrong port of a service": Row([(SETTINGS, "port = 8080", "port = 8089")], ("api", "served before")),
+    "wrong port of a service": Row([(SETTINGS, "port = 8080", "port = 8089")], ("api", HELD)),
     "route to an empty service": Row([TO_EMPTY_SERVICE], ("shop", "has no server"), given=EMPTY_SERVICE),
-    "wrong port without checks": Row([(TEMPLATE, "@APP:8080", "@APP:8089")], ("old", "accepts a connection")),
+    "wrong port without checks": Row([(TEMPLATE, "@APP:8080", "@APP:8089")], ("old", HELD)),
     "inverted ban": Row([(TEMPLATE, "deny if", "deny unless")], ("URL", "status 403"), expect="http://www.test:8000/"),
     "certificate of another site": Row(
         [(PEM, AUTHORITY.issue("other.test").bundle)], ("URL", "not valid"), expect="https://www.test:8443/"
     ),
 }
 """`then` is the name for `--allow-down`, and the cause."""
+
+MOVED = {
+    "wrong address": Row(
+        [(TEMPLATE, OLD, CHECKED_OLD.format("old", GOOD_CHECK).replace("@APP", "@LB"))], ("old", "served before")
+    ),
+    "wrong address without checks": Row([(TEMPLATE, "@APP:8080", "@LB:8080")], ("old", "accepts a connection")),
+}
+"""The daemon lets these in, since a move may be meant to fence a machine."""
 
 GOOD = {
     "ban": Row([("banned.lst", b"127.0.0.0/8\n")], 403),
@@ -178,9 +187,9 @@ def fleet(tmp_path_factory):
         yield Fleet(site, address)
 
 
-@pytest.mark.parametrize("name", BAD)
+@pytest.mark.parametrize("name", BAD | MOVED)
 def test_bad_edit_does_not_stay(fleet, name):
-    row = BAD[name]
+    row = (BAD | MOVED)[name]
     allowing, cause = row.expect or row.then[0], row.then[1]
     with fleet.serving(row.given):
         before = fleet.site.installed()
@@ -203,6 +212,17 @@ def test_good_edit_stays(fleet, name):
         assert (outcome["error"], outcome["changed"]) == (None, True)
         fleet.balancer.wait_converged()
         assert fleet.statuses()[2] == row.then
+
+
+@pytest.mark.parametrize("name", [name for name, row in BAD.items() if row.then[1] == HELD])
+def test_saved_edit_with_a_wrong_check_is_never_loaded(fleet, name):
+    balancer = fleet.balancer
+    with fleet.serving([]):
+        before = balancer.haproxy.config.read_text()
+        fleet.edit([step for step in BAD[name].steps if step is not RENAME])
+        with pytest.raises(AssertionError, match=HELD):
+            fleet.site.load_directly()
+        assert (fleet.statuses(), balancer.haproxy.config.read_text()) == ([200, 200, 200], before)
 
 
 def test_allow_down_lifts_each_refusal(fleet):

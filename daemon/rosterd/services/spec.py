@@ -514,6 +514,10 @@ class ServiceSettings(Section):
         return "prefer" if self.prefer else "slow_start_s" if self.slow_start_s else "error_limit"
 
     @property
+    def needs_server(self) -> bool:
+        return not (self.canary_of or self.may_be_empty or self.maintenance)
+
+    @property
     def takes_all_paths(self) -> bool:
         return not self.paths or "/" in self.paths
 

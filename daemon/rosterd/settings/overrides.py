@@ -14,9 +14,13 @@ from rosterd.paths import OVERRIDES_VARIABLE, override_files
 
 @dataclass(frozen=True, slots=True)
 class Overrides:
-    """The parsed files, in their order. Settings with the same values are equal, whichever file gave them."""
+    """The parsed files, in their order. Settings with the same values are equal, whichever file gave them.
+
+    `main` is the parsed settings file below them; None stands for its present content.
+    """
 
     tables: Mapping[Path, Mapping[str, Any]] = field(default_factory=dict, compare=False, repr=False)
+    main: Mapping[str, Any] | None = field(default=None, compare=False, repr=False)
 
 
 def present_overrides() -> Iterator[Path]:

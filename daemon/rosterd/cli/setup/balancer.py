@@ -42,6 +42,7 @@ from rosterd.cli.setup.first_settings import Choices, ask, assignments, edited, 
 from rosterd.cli.setup.shared_address import SharedAddress
 from rosterd.cli.setup.swap import Swap, needing_servers, require_way_back
 from rosterd.config.editing.good_overrides import GOOD_OVERRIDES
+from rosterd.config.editing.held_edit import HELD_EDIT
 from rosterd.config.editing.last_good import GOOD_TEMPLATE
 from rosterd.config.rendering.render_child import RenderChild
 from rosterd.config.rendering.renderer import Renderer
@@ -169,7 +170,7 @@ def of_earlier_runs(proxy: ProxySettings) -> tuple[Path, ...]:
     A file outside of the state directory may be the operator's.
     """
     file = ConfigFile(proxy.config_file, proxy.state_dir)
-    kept = (proxy.state_dir / name for name in (GOOD_TEMPLATE, GOOD_OVERRIDES))
+    kept = (proxy.state_dir / name for name in (GOOD_TEMPLATE, GOOD_OVERRIDES, HELD_EDIT))
     paths = (proxy.config_file, file.good, file.server_state, *kept)
     return tuple(path for path in paths if path.resolve().is_relative_to(proxy.state_dir.resolve()))
 

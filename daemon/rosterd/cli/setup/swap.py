@@ -82,7 +82,7 @@ class Swap:
 
 
 def needing_servers(services: Iterable[ServiceSettings]) -> tuple[str, ...]:
-    return tuple(each.name for each in services if not (each.canary_of or each.may_be_empty or each.maintenance))
+    return tuple(each.name for each in services if each.needs_server)
 
 
 def without_server(services: Sequence[str], text: str) -> list[str]:

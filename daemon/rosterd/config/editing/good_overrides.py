@@ -5,13 +5,14 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 import structlog
 
+from rosterd.config.editing.held_edit import held_edit_file
 from rosterd.errors import SettingsError
 from rosterd.paths import override_files
 from rosterd.settings import Settings, keep_what_needs_restart, load
@@ -74,17 +75,35 @@ def first_settings(settings_file: Path | None) -> FirstSettings:
 def _first_settings(settings_file: Path | None) -> FirstSettings:
     try:
         newest = load(settings_file)
-    except SettingsError:
-        with contextlib.suppress(SettingsError):
-            if good := _last_good(settings_file, load(settings_file, Overrides()).proxy.state_dir):
-                return FirstSettings(good, good)
-        raise
-    good = _last_good(settings_file, newest.proxy.state_dir)
+    except SettingsError as error:
+        newest = _with_good_overrides(settings_file, error)
+    good = _last_good(settings_file, newest)
     return FirstSettings(newest, keep_what_needs_restart(newest, good) if good else newest)
 
 
-def _last_good(settings_file: Path | None, state_dir: Path) -> Settings | None:
-    with contextlib.suppress(OSError, ValueError, SettingsError):  # `keep` reports a copy that cannot be read
-        if override_files(os.environ) and (kept := _stored_in(state_dir).read()):
+def _with_good_overrides(settings_file: Path | None, error: SettingsError) -> Settings:
+    with contextlib.suppress(SettingsError):
+        if kept := _good_overrides(load(settings_file, Overrides()).proxy.state_dir):
             return load(settings_file, kept)
+    raise error
+
+
+def _good_overrides(state_dir: Path) -> Overrides | None:
+    with contextlib.suppress(OSError, ValueError):  # `keep` reports a copy that cannot be read
+        return _stored_in(state_dir).read() if override_files(os.environ) else None
+    return None
+
+
+def _last_good(settings_file: Path | None, newest: Settings) -> Settings | None:
+    """Return the settings with the last good overrides, and with the last good main file while an edit is held.
+
+    Any other edit of the main file applies at a restart, since HAProxy may be unable to start without it.
+    """
+    state_dir = newest.proxy.state_dir
+    kept = _good_overrides(state_dir)
+    with contextlib.suppress(OSError, ValueError):
+        if (held := held_edit_file(state_dir).read()) and held.good_settings is not None:
+            kept = replace(kept or newest.overrides, main=held.good_settings)
+    with contextlib.suppress(SettingsError):
+        return None if kept is None else load(settings_file, kept)
     return None

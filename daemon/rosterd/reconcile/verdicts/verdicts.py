@@ -7,7 +7,8 @@
 | a reload fails otherwise, or the machine lacks time, memory or space | shelved, and retried | retried |
 | HAProxy keeps exiting soon after its start | | withdrawn, if it is a new edit |
 
-While an edit is rejected or shelved, the last good revision continues at once. `config/rollout.py` has these states.
+Before all that, `check_trial.py` may hold an edit. While an edit is rejected or shelved, the last good revision
+continues at once. `config/rollout.py` has these states.
 An edit that cannot be read never becomes a revision: `config/editing/edits.py` rejects it.
 """
 
@@ -185,7 +186,7 @@ class Verdicts:
             error = await self._with_saved_copy(error, config)
         self.last_failure = error
         self._fatal_config = config
-        _log_rejection(error, None, "the previous settings and template are active again")
+        log_rejection(error, None, "the previous settings and template are active again")
         self._rollout.withdraw(previous, error)
 
     def on_haproxy_back(self) -> None:
@@ -214,7 +215,7 @@ class Verdicts:
         """Handle an error that a retry would repeat. Without a good revision to fall back on, retry all the same."""
         if self._rollout.is_on_trial(revision):
             self.last_failure = str(error)
-            _log_rejection(str(error), plan, KEPT)
+            log_rejection(str(error), plan, KEPT)
             self._rollout.reject(revision, str(error))
         elif not self._retries.is_backing_off(is_reload=plan is not None):  # a template fails in every pass
             self._retry_later(revision, error, plan)
@@ -249,7 +250,7 @@ class Verdicts:
         return message if path is None else f"{message}\nthe whole text is kept as {path}"
 
 
-def _log_rejection(error: str, plan: Reload | None, effect: str) -> None:
+def log_rejection(error: str, plan: Reload | None, effect: str) -> None:
     log.error(
         "config.candidate_rejected",
         error=error,
