@@ -17,9 +17,10 @@ from urllib.parse import quote, urlsplit
 from rosterd.api import schema, server_remedies
 from rosterd.api.acme import acme_stages, is_redirected
 from rosterd.api.announced_address import doubt_about, had_failed_before_start, was_never_reached, with_cause
+from rosterd.api.entry_words import entry_text, how_to_end_entry
 from rosterd.api.explain_rules import maintenance, missing_auth_server, redirect_of, verdicts
 from rosterd.api.manual_notes import notes_answer
-from rosterd.api.node_entries import entries_answer, entry_text, how_to_end_entry
+from rosterd.api.node_entries import entries_answer
 from rosterd.api.problems.gossip_words import RESTORE_TAGS, restore_gossip
 from rosterd.api.problems.manual_notes import how_to_end, joint_notes, note_text
 from rosterd.api.silent_nodes import silent_answer, still_serves

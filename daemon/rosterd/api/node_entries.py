@@ -1,13 +1,12 @@
-"""The node entries as rows of the status, and in words."""
+"""The node entries as rows of the status."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from rosterd.api.wording import timestamp
-from rosterd.members.node_entries import STATE, NodeEntry, matches, tag_of
+from rosterd.members.node_entries import NodeEntry, matches, tag_of
 from rosterd.model import MemberRecord
-from rosterd_node.shared import advice
 
 if TYPE_CHECKING:
     from rosterd.api import schema
@@ -33,16 +32,3 @@ def _row(entry: NodeEntry, node: str | None, services: list[str]) -> schema.Node
         "user": entry.user,
         "at": timestamp(entry.at),
     }
-
-
-def entry_text(row: schema.NodeEntry) -> str:
-    """Say what an entry sets, who has set it, and when."""
-    return f"the balancers keep {row['tag']}={row['value']} for it, set by {row['user']} at {row['at']}"
-
-
-def how_to_end_entry(row: schema.NodeEntry) -> str:
-    if not row["tag"].startswith(STATE):
-        return f"to end that, run `{advice.rosterd('weight', row['target'], '--reset')}`"
-    if row["value"] == "ready":
-        return f"that lasts until its own tag changes, or until `{advice.rosterd('drain', row['target'])}`"
-    return f"to end that, run `{advice.rosterd('ready', row['target'])}`"

@@ -365,7 +365,9 @@ async def test_forget_ends_a_service_whose_members_are_dead(tmp_path, status, fa
         await fleet.join("web-1", "10.0.0.1", role="nodes", hosts="a.test")
         fleet.cluster.failures["web-1"] = failure
         await fleet.gossip(status=status)
-        answers = ForgetAnswers(commands=fleet.parts.commands, missing=None, names=None, wakeup=fleet.parts.wakeup)
+        answers = ForgetAnswers(
+            commands=fleet.parts.commands, missing=None, names=None, end_entries=None, wakeup=fleet.parts.wakeup
+        )
         forget = partial(answers.forget, b"nodes")
         assert await forget() == b"in use"
         await fleet.wait(1.0)

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from rosterd.api import wording
-from rosterd.api.node_entries import entry_text, how_to_end_entry
+from rosterd.api.entry_words import entry_text, how_to_end_entry
 from rosterd.api.problems import kinds
 from rosterd.api.problems.gossip_words import RESTORE_TAGS
 from rosterd.api.problems.kinds import Kind, Problem
