@@ -30,6 +30,7 @@ from rosterd.errors import SettingsError
 from rosterd.hold_reasons import REASONS
 from rosterd.members.flap_damping import DampedMembers
 from rosterd.members.hosts import matches_name
+from rosterd.members.node_entries import OUT_BY_ENTRY
 from rosterd.model import (
     Address,
     AdminState,
@@ -108,7 +109,8 @@ def stages_of(report: Report, entry: Entry, only: str = "") -> Iterator[Stage]:
     if entry.subject is None:
         yield _fails("tags", "unknown: HAProxy had this server when rosterd started, and Serf has not listed it yet")
         return
-    yield _passes("tags", " ".join(f"{tag}={value}" for tag, value in sorted(entry.subject.tags.items())))
+    tags = sorted(each for each in entry.subject.tags.items() if each[0] != OUT_BY_ENTRY)
+    yield _passes("tags", " ".join(f"{tag}={value}" for tag, value in tags))
     for row in entries_answer(report, entry.record) if entry.record else ():
         yield _passes("tags", f"{entry_text(row)}; {how_to_end_entry(row)}")
     services = [service for service in report.services if service.matches(entry.subject.tags)]
@@ -292,7 +294,6 @@ def _port(report: Report, service: ServiceSettings, member: Member | Quarantined
 
 def _state(service: str, server: Server, member: Member | Quarantined | None) -> Stage:
     """Return whether the member's tags or an operator have taken the server out."""
-    is_whole_node = not isinstance(member, Member) or member.state is server.state
     if server.is_by_hand:
         remedy = how_to_end(server.name, "the manual state")
         return _fails("state", f"manually set to {server.state.value} in HAProxy", remedy=remedy, service=service)
@@ -300,8 +301,10 @@ def _state(service: str, server: Server, member: Member | Quarantined | None) ->
         return _fails("state", server_remedies.UNHEALTHY, remedy=server_remedies.UNHEALTHY_REMEDY, service=service)
     if server.state is not AdminState.READY:
         node = member.node if isinstance(member, Member) and member.is_listed else member_of(server.name)
+        is_whole_node = not isinstance(member, Member) or member.state is not AdminState.READY
         tag, name = ("state", node) if is_whole_node else (f"state.{service}", f"{node}/{service}")
-        text = f"tagged {tag}={server.state.value}"
+        tags = member.tags if isinstance(member, Member) else {}
+        text = f"tagged {tag}={tags.get(tag, server.state.value)}"  # with cookies, a drain is maintenance in HAProxy
         return _fails("state", text, remedy=f"run `{advice.rosterd('ready', name)}`", service=service)
     if server.weight == 0:
         remedy = "raise its `weight` tag or services.weight"

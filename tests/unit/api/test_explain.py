@@ -115,6 +115,14 @@ def test_server_that_is_out_is_said_to_keep_its_sticky_clients(state, facts, is_
     assert ("sticky" in explanation(replace(found, facts={"nodes": facts}), "web-1")["reason"]) is is_named
 
 
+def test_drain_that_is_maintenance_for_cookies_names_the_nodes_own_tag():
+    found = report(record("web-1", "10.0.0.1", state="drain"), record("web-2", "10.0.0.2"))
+    (backend,) = found.decision.backends
+    servers = replace(backend.servers[0], state=AdminState.MAINT), backend.servers[1]
+    found = replace(found, decision=replace(found.decision, backends=(replace(backend, servers=servers),)))
+    assert explanation(found, "web-1")["reason"].endswith("tagged state=drain: run `rosterd ready web-1`")
+
+
 def test_node_that_gets_traffic_has_all_stages() -> None:
     """The node may be given by its tag `node`. An alive member is preferred to one that had the name earlier."""
     found = report(record("shop-1", "10.0.0.2", "failed", node="shop"), record("shop-2", node="shop"))
