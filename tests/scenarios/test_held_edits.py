@@ -2,6 +2,7 @@
 
 import signal
 import socket
+import time
 from contextlib import closing, contextmanager
 from pathlib import Path
 
@@ -118,6 +119,49 @@ def test_edit_goes_in_if_the_old_check_fails_too(site):
     with site.with_reload():
         site.set_template(status=204)
     assert not site.daemon.events("config.candidate_rejected")
+
+
+@pytest.mark.parametrize("kind", ["moved server", "variable", "large buffer", "own frontend"])
+def test_edit_that_passes_only_in_the_running_haproxy_is_not_held(site, monkeypatch, kind):
+    edits = {
+        "moved server": "    http-check expect status 503",
+        "variable": '    http-check expect status "${WANTED-204}"',
+        "large buffer": f"    http-check send hdr x-long {'x' * 20000}\nglobal\n    tune.bufsize 65536",
+        "own frontend": (
+            f"    http-check connect addr {site.address} port 18099\n"
+            f"frontend health\n    bind {site.address}:18099\n    http-request return status 200"
+        ),
+    }
+    with closing_server(WebServer.start()) as app, closing_server(WebServer.start(port=app.port)) as successor:
+        fixed = f"    option httpchk GET /check\n    server app {app.address}:{app.port} check\n%s"
+        site.set_template(fixed=fixed % "")
+        site.agent.start()
+        site.daemon.start()
+        monkeypatch.setenv("WANTED", "200")
+        site.start_haproxy()
+        if kind == "moved server":
+            successor.break_checks()
+            site.haproxy.ask(f"set server fixed/app addr {successor.address}")
+            site.wait_served(site.add_web())  # the daemon has looked since
+        with site.with_reload():
+            site.set_template(fixed=fixed % edits[kind])
+        assert not site.daemon.events("config.candidate_rejected")
+
+
+def test_job_that_keeps_editing_a_rule_prolongs_no_trial(site):
+    address = free_address()
+    with closing(socket.create_server((address, 0))) as silent:
+        fixed = (
+            f"    option httpchk GET %s\n    server app {address}:{silent.getsockname()[1]} check\n    timeout queue %d"
+        )
+        site.serve(fixed=fixed % ("/a", 1000))
+        worker = site.running().pid
+        for number in range(1001, 1031):
+            site.set_template(fixed=fixed % ("/b", number))
+            time.sleep(2)
+            if site.running().pid != worker:
+                return
+        pytest.fail("no edit went in")
 
 
 def test_allow_down_lets_a_held_edit_in_for_good(site):
