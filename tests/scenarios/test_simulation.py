@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.simulation.laws import GIVEN_UP_S
-from tests.simulation.manner import LEASTCONN, PLAIN, SHARING
+from tests.simulation.laws import GIVEN_UP_S, check_decision, serving
+from tests.simulation.manner import LEASTCONN, PLAIN, SHARING, Manner
 from tests.simulation.run import Size, broken_law
-from tests.simulation.script import KINDS, SCALE_IN, Incident, script_of
+from tests.simulation.script import KINDS, SCALE_IN, Incident, play, script_of
+from tests.simulation.world import world
 
 
 async def test_service_is_in_panic_mode_for_an_hour_without_further_log_lines(tmp_path: Path) -> None:
@@ -33,6 +34,17 @@ async def test_two_balancers_follow_ranges_through_a_new_count_a_drain_and_a_sca
     script = [Incident(what, node, 0, value, 100.0, (0, 1)) for what, node, value in steps]
     script.append(Incident(SCALE_IN, 0, 0, "2", GIVEN_UP_S, (0, 1)))
     assert await broken_law(tmp_path, script, Size(members=7, balancers=2, incidents=len(script)), PLAIN) == ""
+
+
+async def test_healthy_member_gets_the_place_of_a_dead_server_in_a_full_service(tmp_path):
+    async with world(tmp_path, 1, Manner("with two places", {}, {"max_servers": 2})) as place:
+        (balancer,) = place.balancers
+        for node in range(3):
+            await play(place, Incident("joins", node, 0, "", 100.0, (0,)))
+        for node in range(2):
+            await play(place, Incident("fails checks", node, 0, "L7STS", 65.0, ()))
+            check_decision(balancer)
+        assert serving(balancer) == {"web-2"}
 
 
 def test_scripts_have_all_kinds_of_incidents_and_depend_only_on_the_seed() -> None:

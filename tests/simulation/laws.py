@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from rosterd.model import Nothing
-from rosterd.policy import Category
+from rosterd.policy import Category, decide
 from rosterd.settings import PolicySettings
 from tests.simulation.manner import OBSERVE_S
 from tests.simulation.sharing import differing, parses, shares, weight_of
@@ -182,6 +182,18 @@ async def settle(world: World) -> None:
     await world.pass_time(QUIET_S)
 
 
+def check_decision(balancer: Balancer) -> None:
+    """Check that a fresh decision equals the standing one: no shortcut may miss an input that a rule reads."""
+    parts, now = balancer.loop.parts, balancer.loop.now
+    standing = parts.decisions.outcome
+    if standing is None:
+        return
+    revision, view = parts.decider._inputs(standing.revision, now)
+    fresh = decide(parts.membership.table, revision.table.services, view, revision.settings.policy, now)
+    if fresh.lines != standing.decision.lines:
+        raise LawBroken(f"{balancer.name}: a fresh decision has {fresh.lines}, not {standing.decision.lines}")
+
+
 def check_rest(world: World) -> None:
     """Check that HAProxy and the file match the desired state after a quiet time, and that all balancers agree.
 
@@ -204,6 +216,7 @@ def check_rest(world: World) -> None:
         if len(set(found.values())) > 1:
             raise LawBroken(f"{balancer.name}: differs from itself: {found}")
         digests[balancer.name] = found["runs"]
+        check_decision(balancer)
         if unchecked := balancer.haproxy.unchecked:
             raise LawBroken(f"{balancer.name}: the health checks of these servers stay off: {sorted(unchecked)}")
         _check_servers(balancer, _members(world.cluster.nodes), wanted)

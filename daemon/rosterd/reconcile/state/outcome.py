@@ -87,8 +87,10 @@ class Outcome:
         decision = self.decision
         if view.damped_until or decision.last_resort_holds or decision.guard:
             return (view.answering, view.down_since) == (self.view.answering, self.view.down_since)
-        changed = changed_keys(self.view.answering, view.answering) if decision.held else ()
-        return not any(name in decision.holds.get(service, ()) for service, name in changed)
+        changed = changed_keys(self.view.answering, view.answering) if decision.held or decision.left_out else ()
+        return not any(
+            name in decision.holds.get(service, ()) or service in decision.left_out for service, name in changed
+        )
 
     def _is_unaffected_by(self, served: ServersByBackend) -> bool:
         """Return whether the decision stays the same with these server lines.
