@@ -73,7 +73,7 @@ class MissingSearch:
         self._shown: tuple[MissingNode, ...] = ()
         self._writer = writers.add(self._file.path, self._write, self._log_file_error)
 
-    async def run(self) -> None:
+    async def run(self, *, may_dial: bool = True) -> None:
         """Search until cancelled."""
         stored = self._writer.load(self._read, _Stored([], frozenset()))
         self._missing = MissingMachines(stored.machines, stored.restarted)
@@ -82,7 +82,8 @@ class MissingSearch:
                 if (snapshot := self._latest()) is not None:
                     self._missing.update_from(snapshot, time.time())
                     self._publish()
-                    self._start_dials(dials)
+                    if may_dial:
+                        self._start_dials(dials)
                     await self._store()
                 await asyncio.sleep(self._interval_s)
 
