@@ -129,3 +129,14 @@ def test_purge_leaves_the_edited_files_with_their_mode(root, release, edited):
     assert root.files() == mine
     assert all((root.etc / name).stat().st_mode & 0o777 == 0o640 for name in edited)
     assert root.etc.exists() == bool(edited)
+
+
+@pytest.mark.stored_data
+def test_purge_keeps_the_file_of_keepalived_under_another_name(root):
+    root.install_present()
+    folder = root.path / "etc/keepalived"
+    extended = "$ROSTERD=127.0.0.1 9780\n# the operator's lines\n"
+    write(folder, {"keepalived.conf": extended, "keepalived.conf.rosterd-purged": "earlier"})
+    root.dpkg("--purge", "rosterd")
+    assert not (folder / "keepalived.conf").exists()
+    assert {each.read_text() for each in folder.iterdir()} == {extended, "earlier"}
