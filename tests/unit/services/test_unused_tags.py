@@ -43,9 +43,6 @@ def judged(services, tags):
         ("server_timeout", "server_timeout_s"),
         ("redirect-from", "redirect_from"),
         ("allowed", "allow"),
-        ("auth", "[rules.NAME]"),
-        ("password", "[rules.NAME]"),
-        ("auth.users", "[rules.NAME]"),
     ],
 )
 def test_setting_or_near_miss_is_a_warning_that_names_what_was_meant(tag, meant):
@@ -100,8 +97,9 @@ def test_auth_is_no_warning_as_another_programs_tag_or_as_the_name_of_a_site():
 
 
 @pytest.mark.parametrize("label", ["auth", "password", "login", "sso", "auth.users"])
-def test_label_that_asks_for_a_login_closes_a_site_that_has_none(label):
-    container = {"hosts": "shop.test", "registrar": "web1/0123"}
+@pytest.mark.parametrize("origin", [{"registrar": "web1/0123"}, {}], ids=["container", "machine"])
+def test_label_or_tag_that_asks_for_a_login_closes_a_site_that_has_none(label, origin):
+    container = {"hosts": "shop.test", **origin}
     assert judged(declared(), {**container, label: "secret"}) == ([], ["shop"])
     for services, value in (declared(basic_auth_file="/users"), "secret"), (declared(), "false"), (declared(), "none"):
         warnings, barred = judged(services, {**container, label: value})
