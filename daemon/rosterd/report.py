@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Container, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from rosterd.certificates.acme.schedule import Schedule
@@ -140,6 +140,8 @@ class Report:
     """The copy of someone's edit of the generated file, while HAProxy runs that."""
     stale_mounts: tuple[StaleMount, ...] = ()
     new_harms: tuple[NamedHarm, ...] = ()
+    paused_frontends: frozenset[str] = frozenset()
+    slow_to_rise: Container[ServerKey] = ()
     paused_containers: tuple[str, ...] = ()
     own_name: str = ""
     """The Serf name of the local agent; empty until it has responded."""
@@ -173,6 +175,9 @@ class Report:
     def why_down(self, service: str, server: RunningServer) -> str:
         if (service, server.name) in self.overloaded:
             return OVERLOADED
+        if server.rising and (service, server.name) in self.slow_to_rise:
+            command = f"set server {service}/{server.name} health up"
+            return f"its `rise` checks take long; to bring it back now, send `{command}` to HAProxy's socket"
         return self.check_details.why_down(service, server, self.application_port(server))
 
     def application_port(self, server: RunningServer) -> int | None:

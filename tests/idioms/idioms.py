@@ -20,7 +20,7 @@ defaults
     timeout server 5m
     timeout queue 2s
     timeout check 5s
-    option httpchk GET /0
+    option httpchk GET /0.0
     default-server inter 500ms fall 2 rise 2
 """
 

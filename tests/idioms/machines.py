@@ -10,6 +10,8 @@ from tests.histories.machines import Application
 from tests.histories.sections import APP_PORT
 
 SECOND_PORT = 3002
+CHECK = "0.0"
+"""The path of the usual check. Its response is as prompt as a client's."""
 WRITER = "web3"
 """The machine that all witnesses name."""
 
@@ -30,10 +32,19 @@ class Machine(Application):
         """Those that have ended without a request."""
         self._admitted = admitted
         self._sessions = []
+        self._held_checks = None
 
     async def start(self):
         await super().start()
         self._filter(self._admitted)
+
+    def hold_checks(self):
+        self._held_checks = []
+
+    def fail_newest_check(self):
+        held, self._held_checks = self._held_checks, None
+        for status in held:
+            status.set_result(503 if status is held[-1] else 200)
 
     def unplug(self):
         """Answer nothing until the next start, and refuse nothing either."""
@@ -61,7 +72,10 @@ class Machine(Application):
         return self.name if port == APP_PORT else f"{self.name}:{port}"
 
     async def _respond(self, path, reader, writer):
-        if path == "ready":
+        if path == CHECK and self._held_checks is not None:
+            self._held_checks.append(awaited := asyncio.get_running_loop().create_future())
+            status = await awaited
+        elif path == "ready":
             status = 200 if self.agent_says == "ready" else 404
         elif path.startswith("writer/"):
             status = 200 if path == f"writer/{WRITER}" else 503

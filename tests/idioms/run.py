@@ -22,6 +22,9 @@ PATIENCE_S = 45.0
 """Longer than the default drain."""
 LOOK_EVERY_S = 0.3
 
+FIRST_CHECKS_S = 0.6
+"""A new worker has begun its checks by then."""
+
 PEERS_READY_S = 6
 """HAProxy 2.6 passes no table on in its first 5 s."""
 
@@ -139,7 +142,7 @@ class Run:
             sets["status of the monitor"] = {str(await self.clients.status_of("monitor"))}
         return sets
 
-    async def _act(self, step):  # noqa: C901  a case for each step
+    async def _act(self, step):  # noqa: C901, PLR0912  a case for each step
         """Return the commands that HAProxy refuses."""
         machines = [self.machines[name] for name in step.machines]
         servers = [f"{service}/{name}" for service in self.idiom.services for name in step.machines]
@@ -163,6 +166,10 @@ class Run:
                 self._gossip(step.machines, "left")
             case "disable" | "enable":
                 return await self._send(f"{step.kind} server {each}" for each in servers)
+            case "zero" | "weigh":
+                return await self._send(f"set weight {each} {0 if step.kind == 'zero' else '100%'}" for each in servers)
+            case "stumble":
+                await self._reload_and_fail_once(machines)
             case "edit":
                 await asyncio.to_thread(self._edit_check)
             case "restart":
@@ -177,6 +184,15 @@ class Run:
     async def _send(self, commands):
         responses = {each: await asyncio.to_thread(self.balancer.haproxy.ask, each) for each in commands}
         return {command for command, response in responses.items() if response.strip() and "changed" not in response}
+
+    async def _reload_and_fail_once(self, machines):
+        """The checks wait during the reload, so that the one that fails is the new worker's."""
+        for machine in machines:
+            machine.hold_checks()
+        await asyncio.to_thread(self.balancer.daemon.command, "reload")
+        await asyncio.sleep(FIRST_CHECKS_S)
+        for machine in machines:
+            machine.fail_newest_check()
 
     def _edit_check(self):
         balancer = self.balancer

@@ -47,4 +47,7 @@ SCRIPT = (
     Step("last leave", "leave", ("web4",), LEAVE_S, is_under_load=True),
     Step("all return", "join", MACHINES),
     Step("restart of the daemon", "restart"),
+    Step("weight 0", "zero", ("web3",)),
+    Step("its weight again", "weigh", ("web3",)),
+    Step("one failed check after a reload", "stumble", MACHINES),
 )

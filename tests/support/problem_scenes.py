@@ -77,6 +77,7 @@ SCENES: dict[str, Json] = {
     "file rejected": {"changed_files": [{"file": "a.map", "rejected": True, "reason": QUOTED, "due_in_s": None}]},
     "file waits": {"changed_files": [{"file": "b.map", "rejected": False, "reason": "too soon.", "due_in_s": 9.0}]},
     "unfinished replacement": {"paused_containers": ["3f2a9c0d1b7e"]},
+    "frontend paused": {"paused_frontends": ["www"]},
     "closed check port": {"closed_check_port": "127.0.0.1:80"},
     "same cookie": {"same_cookies": [{"service": "shop", "members": ["web1", "web1-a3f2"], "members_total": 2}]},
     "restart needed": {"awaits_restart": ["log.level"]},

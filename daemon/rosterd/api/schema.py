@@ -1301,6 +1301,8 @@ class Facts(TypedDict):
     """Alive members whose servers have one `cookie` in a backend; at most 20 groups."""
     live_edit: str | None
     """If HAProxy has loaded someone's edit of the generated file, the path of rosterd's copy of that."""
+    paused_frontends: list[str]
+    """The frontends that a reload by rosterd has left paused, and that HAProxy could not resume yet."""
     closed_check_port: str | None
     """The address and port at which keepalived checks HAProxy, if no `bind` line listens there."""
     awaits_restart: list[str]

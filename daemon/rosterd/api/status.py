@@ -598,6 +598,7 @@ def status_frame(
         "awaits_restart": list(report.pending_restart.keys),
         "restart_drops_rpc_key": report.pending_restart.drops_rpc_key,
         "live_edit": report.live_edit,
+        "paused_frontends": sorted(report.paused_frontends),
         "closed_check_port": _closed_check_port(report),
         "same_cookies": same_cookies_answer(overview.shared_cookies, report.table),
         "paused_containers": list(report.paused_containers),

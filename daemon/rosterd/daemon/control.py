@@ -194,6 +194,8 @@ class Control:
             full_disks=tuple(map(str, self.disks.full)),
             stale_mounts=self.mounts.stale,
             new_harms=self.harms.named,
+            slow_to_rise=self.loop.former.slow,
+            paused_frontends=self.loop.observe.listeners.paused,
             paused_containers=self.handover.paused,
             checked_by_keepalived=self.keepalived.checked,
         )

@@ -295,6 +295,7 @@ _OF_MEMBERS: Final[Mapping[str, _Rule]] = {
 """These need the Serf agent."""
 _OF_BALANCER: Final[Mapping[str, _Rule]] = {
     kinds.HAPROXY.word: _always("HAProxy responds again"),
+    kinds.PAUSED.word: _always("{subject} takes clients again"),
     kinds.NOT_READY.word: _readiness,
     kinds.BACKEND_DOWN.word: _backend,
     kinds.CERTIFICATE.word: _certificate,

@@ -147,6 +147,7 @@ class PolicyInput:
     - `health_score`: the local agent's, 0 (healthy) to 7.
     - `agent_answers`: whether the local agent answers at present.
     - `manual_states`: the drain or maintenance that an operator set for a (service, server) on HAProxy.
+    - `zeroed`: those of them that are only a weight of 0.
     - `long_out`: each (service, server) that has been held for `max_hold_s`, and that is out of the traffic without a
       manual state; see `is_kept_out`.
     - `away`: the lines that may stay for members that are away with a manual state, oldest first.
@@ -176,6 +177,7 @@ class PolicyInput:
     unreachable: frozenset[ServerKey] = frozenset()
     agent_answers: bool = True
     manual_states: Mapping[ServerKey, AdminState] = field(default_factory=dict)
+    zeroed: frozenset[ServerKey] = frozenset()
     long_out: frozenset[ServerKey] = frozenset()
     away: Mapping[ServerKey, Server] = field(default_factory=dict)
     enabled: Mapping[ServerKey, float] = field(default_factory=dict)

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from rosterd.members.node_entries import OUT_BY_ENTRY
 from rosterd.members.table import Table
 from rosterd.members.validation import effective_address
-from rosterd.model import Address, AdminState, Entry, Member, Server, ServerKey, Status, member_of
+from rosterd.model import Address, AdminState, Entry, Member, Server, Status, member_of
 from rosterd.policy.candidates import (
     NO_OTHERS,
     Candidate,
@@ -482,7 +482,7 @@ class Rules:
             held={hold.name for hold in held},
         )
         return ServiceDecision(
-            servers=tuple(_with_manual_states(name, numbered, view.manual_states, self.table)),
+            servers=tuple(_with_manual_states(name, numbered, view, self.table)),
             held=held,
             exclusions=(*replaced, *barred, *damped, *displaced, *full),
         )
@@ -534,18 +534,18 @@ def _drain_as_maint(server: Server) -> Server:
     return replace(server, state=AdminState.MAINT) if is_drained else server
 
 
-def _with_manual_states(
-    service: str, servers: Iterable[Server], manual_states: Mapping[ServerKey, AdminState], table: Table
-) -> Iterator[Server]:
+def _with_manual_states(service: str, servers: Iterable[Server], view: PolicyInput, table: Table) -> Iterator[Server]:
     """Apply the states that an operator set on HAProxy; a state from the tags takes precedence, but no node entry."""
     for server in servers:
-        manual = manual_states.get((service, server.name))
+        manual = view.manual_states.get((service, server.name))
+        is_zeroed = manual is AdminState.DRAIN and (service, server.name) in view.zeroed
         if manual is not None and not server.weight and _is_out_by_entry(table.entry_of(server.name)):
             # A manual state needs a weight. The least one lets few requests through between its end and the next poll.
-            yield replace(server, state=manual, weight=1)
+            yield replace(server, state=manual, weight=1, is_zeroed=is_zeroed)
             continue
         state = (manual or AdminState.READY) if server.weight else server.state
-        yield server if server.state is state else replace(server, state=state)
+        is_same = server.state is state and server.is_zeroed is is_zeroed
+        yield server if is_same else replace(server, state=state, is_zeroed=is_zeroed)
 
 
 def _is_out_by_entry(entry: Entry | None) -> bool:

@@ -28,19 +28,22 @@ from rosterd.errors import (
 )
 from rosterd.proxy.config_check import check
 from rosterd.proxy.config_file import ConfigFile, OverwrittenEdit
+from rosterd.proxy.config_text.environment import SHOW_ENV, after_reload, parse_environment
 from rosterd.proxy.config_text.server_definitions import server_definitions
+from rosterd.proxy.config_text.start_requirements import binds_with_variables, with_bind_values
 from rosterd.proxy.config_text.state_file import late_names_in
 from rosterd.proxy.failure_text import failure_for_log
 from rosterd.proxy.kept.reload_facts import NO_FACTS, ReloadFacts
 from rosterd.proxy.kept.servers import LastState
 from rosterd.proxy.kept.state import KeptState
+from rosterd.proxy.new_listeners import NewListeners
 from rosterd.proxy.referenced_files.references import Reference
 from rosterd.proxy.referenced_files.rejections import Rejections
 from rosterd.proxy.referenced_files.store import Store
 from rosterd.proxy.referenced_files.tracked_file import is_loadable
 from rosterd.proxy.referenced_files.tracker import FileTracker
 from rosterd.proxy.reload import Master, ReloadProof, lacks_reason, with_reason
-from rosterd.proxy.runtime_api.master import Processes, Version
+from rosterd.proxy.runtime_api.master import Processes
 from rosterd.proxy.start_check import needs_of, try_new_listeners, try_paths_and_rights
 from rosterd.proxy.validation import Passed, Validation
 from rosterd.system.event_loop import in_thread, to_its_end
@@ -111,6 +114,7 @@ class Installer:
         self.referenced = referenced or FileTracker(Store(file.path, file.state_dir), _no_references, StateWriters())
         self.rejections = Rejections(self.referenced)
         self.kept = KeptState(master, file, clock)
+        self.listeners = NewListeners(master)
         self._checker = checker
         self.master = master
         self._clock = clock
@@ -198,7 +202,7 @@ class Installer:
             passed = self.validation.replay(usable) if is_validated else None
             return usable, await self._follow(usable, passed)
 
-        await self._check_start(text, processes.version)
+        await self._check_start(text, processes)
         await referenced.track(before or "")  # the first pass has not done so yet
         async with referenced.reloading(text):
             is_validated = await self.validation.holds_for(text)
@@ -209,7 +213,9 @@ class Installer:
                 for_files and rejections and not any(map(is_loadable, referenced.in_use))
             ):  # a new worker would be the same
                 raise ConfigRefused("\n".join(dict.fromkeys(each.error for each in rejections)))
-            applied = await self._load(installed, processes, facts, followed, before)
+            good = await asyncio.to_thread(self.file.known_good)
+            async with self.listeners.over_reload(good or "", text):
+                applied = await self._load(installed, processes, facts, followed, before)
             await referenced.save()
         if ending:
             with suppress(ProxyError):  # a later pass finds the difference, and writes the file
@@ -262,7 +268,7 @@ class Installer:
 
         await in_thread(text.count("\n"), parse)
 
-    async def _check_start(self, text: str, version: Version) -> None:
+    async def _check_start(self, text: str, processes: Processes) -> None:
         """Raise `ConfigRefused` for a mistake that `haproxy -c` does not find and that makes a start fail.
 
         The text names directories and users of any kind. A mount or a user database that does not answer blocks one
@@ -271,11 +277,17 @@ class Installer:
         """
         seen_by = self.master.process_context()
         shown_as = self.file.path
+        await self.listeners.require_free(text)
         needs = await asyncio.to_thread(needs_of, text)
         with suppress(FilesHang):
-            await self._reader.run(partial(try_paths_and_rights, needs, seen_by, version, shown_as))
+            await self._reader.run(partial(try_paths_and_rights, needs, seen_by, processes.version, shown_as))
+        held = await asyncio.to_thread(self.file.known_good)
+        with_variables = await asyncio.to_thread(binds_with_variables, text)
+        if with_variables and held is not None and processes.workers:
+            running = parse_environment(await self.master.ask_worker(processes.workers[0], SHOW_ENV))
+            text, held = with_bind_values(text, after_reload(held, running, text)), with_bind_values(held, running)
         # It may read all connections of the machine.
-        await to_its_end(lambda: try_new_listeners(needs, self.file.known_good(), seen_by, shown_as))
+        await to_its_end(lambda: try_new_listeners(needs_of(text), held, seen_by, shown_as))
 
     @property
     def has_good(self) -> bool:

@@ -130,6 +130,12 @@ def refuses_sharing(listener: Listener, endpoint: Endpoint) -> bool:
     return False
 
 
+def can_bind(endpoint: Endpoint) -> bool:
+    """Return False if it is certain that HAProxy would fail at this TCP address."""
+    plain = Listener((0, ""), "", (endpoint,), "tcp", can_be_transparent=False, is_transparent=False, takes_ipv4=False)
+    return _bind_error(plain, endpoint) not in (errno.EADDRINUSE, errno.EADDRNOTAVAIL)
+
+
 def _bind_error(listener: Listener, endpoint: Endpoint) -> int:
     """Bind as HAProxy does, and return the kernel's error number; 0 if the bind succeeds."""
     address, port = endpoint

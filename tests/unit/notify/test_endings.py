@@ -177,6 +177,7 @@ ENDS = {
     },
     ("hand edit", "hand edit"): {WELL: [{}], LASTS: [SCENES["haproxy lost"]]},
     ("new finding", "new finding"): {UNKNOWN: [{}], LASTS: [LASTING_FINDING]},
+    ("frontend paused", "frontend paused"): {WELL: [{}]},
     ("stale mount", "stale mount"): {WELL: [{}]},
     ("unfinished replacement", "unfinished replacement"): {WELL: [{}]},
     ("RPC key", "RPC key"): {WELL: [{}], LASTS: [NO_AGENT]},

@@ -76,6 +76,7 @@ class TestStatus:
             "stale_mounts": [],
             "new_findings": [],
             "live_edit": None,
+            "paused_frontends": [],
             "closed_check_port": None,
             "same_cookies": [],
             "awaits_restart": [],

@@ -42,6 +42,10 @@ def of_parts(status: schema.Facts) -> Iterator[Problem]:
         yield _problem(kinds.HAPROXY, f"unreachable: {proxy['error']}")
     if agent["reachable"] and proxy["reachable"] and not status["ready"]:
         yield _problem(kinds.NOT_READY, "the initial configuration has not been applied yet")
+    for name in status.get("paused_frontends", ()):
+        yield _problem(
+            kinds.PAUSED, f"{name} takes no clients since a reload: free its port, if another program has it", name
+        )
     if endpoint := status.get("closed_check_port"):
         text = f"no `bind` line listens at {endpoint}, where keepalived checks HAProxy"
         yield _problem(kinds.CLOSED_CHECK_PORT, f"{text}: restore the line, or set the shared address up again")

@@ -116,6 +116,8 @@ _KEYGEN = advice.Command(("serf", "keygen"), (), advice.Place.BALANCER)
 # --- whether clients are served ---------------------------------------------------------------------------------
 HAPROXY = Kind("HAProxy", _CRITICAL, "haproxy-is-lost", advice.journal("haproxy"),
     health=("HAProxy unreachable",), sync="not ready")
+PAUSED = Kind("frontend paused", _CRITICAL, "a-frontend-is-paused", advice.journal("haproxy"),
+    health=("frontend {subject} is paused", "{count} frontends are paused"))
 NOT_SERVING = Kind("not serving", _CRITICAL, "a-service-does-not-serve", _EXPLAIN,
     health=("service {subject} is down", "{count} services are down"))
 OVERLOADED = replace(NOT_SERVING,

@@ -21,7 +21,7 @@ from rosterd.model.memo import once_for_each
 from rosterd.model.watched_file import WatchedFile
 
 _FILE_KEYS: Final = ("basic_auth_file", "maintenance_file")
-_FIELDS: Final = tuple(map(attrgetter, ("name", "id", "port", "weight", "state", "tags", "node_tag")))
+_FIELDS: Final = tuple(map(attrgetter, ("name", "id", "port", "weight", "state", "tags", "node_tag", "is_zeroed")))
 
 
 class ProxyView(SimpleNamespace):
@@ -83,9 +83,9 @@ def _columns_of(servers: Sequence[Server]) -> Columns:
 
 
 def _servers_of(columns: Columns) -> tuple[Server, ...]:
-    names, ids, ports, weights, states, tags, nodes, kinds, numbers = columns
+    names, ids, ports, weights, states, tags, nodes, zeroed, kinds, numbers = columns
     addresses = (kind(number) for kind, number in zip(kinds, numbers, strict=True))
-    return tuple(map(Server, names, ids, addresses, ports, weights, states, tags, nodes))
+    return tuple(map(Server, names, ids, addresses, ports, weights, states, tags, nodes, zeroed))
 
 
 def _files_of(service: ServiceView) -> dict[str, WatchedFile]:

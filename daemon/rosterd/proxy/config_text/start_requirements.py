@@ -3,7 +3,7 @@
 `haproxy -c` reads a text and starts nothing, so it does not find an address in use or a missing directory. This module
 reads the rendered text for the requirements that can be checked before a reload. Rules:
 
-- Quotes are removed. A line with an escape or a variable is not checked: only HAProxy knows its meaning.
+- Quotes are removed. A line with an escape or a variable is not checked, unless `with_bind_values` has resolved it.
 - Lines between `.if` and `.endif` are not checked: HAProxy may skip them.
 
 Sources: HAProxy's configuration manual, "Process management and security", "Address formats", `bind`, `peer`,
@@ -18,7 +18,8 @@ from itertools import pairwise
 from typing import Literal, TypeAlias
 
 from rosterd.model import Endpoint
-from rosterd.proxy.config_text.lines import section_texts
+from rosterd.proxy.config_text.environment import Environment, expanded_words
+from rosterd.proxy.config_text.lines import ConfigLine, lines_with, section_texts
 from rosterd.settings import bind_endpoints
 
 _UNKNOWN = frozenset("\\$")
@@ -37,6 +38,8 @@ _PEERS = ("peer", "server")
 _BINDS = ("bind", "dgram-bind")
 _READ_WHOLE = ("global", "program", "peers")
 """Of the other sections, only the `_BINDS` matter."""
+
+_OF_ADDRESS = ELSEWHERE | {"transparent", "v4v6"}
 
 _OWNERS = ("user", "uid", "group", "gid")
 
@@ -118,6 +121,19 @@ def read_needs(text: str, host_name: str = "") -> Needs:
         elif section == "peers" and words[0] in _PEERS and words[1] == own_name and len(words) > 2:
             _take_addresses(needs, line, words[2], words[3:], prefix, "tcp")
     return needs
+
+
+def binds_with_variables(text: str) -> list[ConfigLine]:
+    return [line for line in lines_with(text, "bind") if line.words[0] == "bind" and "$" in " ".join(line.words)]
+
+
+def with_bind_values(text: str, environment: Environment) -> str:
+    """Return a text for `read_needs`, whose `bind` lines have these values. No other option may show a secret."""
+    lines = text.split("\n")
+    for line in binds_with_variables(text):
+        words = list(expanded_words(line.words, environment))
+        lines[line.number - 1] = " ".join((*words[:2], *filter(_OF_ADDRESS.__contains__, words[2:])))
+    return "\n".join(lines)
 
 
 def at_any_address(address: str) -> tuple[Endpoint, ...]:

@@ -28,6 +28,7 @@ _STATUS_INITIAL = 1
 _STATUS_BAD_RESPONSE = 17
 _RESULT_UNKNOWN = 0
 _RESULT_FAILED = 2
+_RESULT_PASSED = 3
 _FULL_HEALTH = 100
 """HAProxy lowers it to the maximum that `rise` and `fall` allow."""
 
@@ -59,6 +60,8 @@ FAILED = Check(result=_RESULT_FAILED)
 HEALTHY = Check(health=_FULL_HEALTH)
 IGNORED = Check(_STATUS_BAD_RESPONSE, _RESULT_FAILED, _FULL_HEALTH, state=CONFIGURED)
 """A check that is off after it has failed."""
+OFF_WHILE_UP = Check(result=_RESULT_PASSED, health=_FULL_HEALTH, state=CONFIGURED)
+OFF_WHILE_OUT = Check(result=_RESULT_FAILED, state=CONFIGURED)
 
 
 class StateRow(NamedTuple):

@@ -18,11 +18,15 @@ from rosterd.proxy.kept.untried_rows import can_be_untried
 
 def gets_fresh_start(key: ServerKey, old: Configuration, new: Configuration, *, backend_serves: bool) -> bool:
     """Return whether a server that is down in the process of `old` returns with its first check under `new`."""
-    before = old.servers.get(key, ())
     after = new.servers[key]
-    if backend_serves or not before or set(map(_check_of, before)) == set(map(_check_of, after)):
+    if backend_serves or not is_check_edited(key, old, new):
         return False
     return all(each.options.check and can_be_untried(each) for each in after) and key not in new.deciding_for_routes
+
+
+def is_check_edited(key: ServerKey, old: Configuration, new: Configuration) -> bool:
+    before = old.servers.get(key, ())
+    return bool(before) and set(map(_check_of, before)) != set(map(_check_of, new.servers[key]))
 
 
 def _check_of(server: ServerDefinition) -> tuple[object, ...]:

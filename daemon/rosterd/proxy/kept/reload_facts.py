@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Collection, Container, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -15,6 +15,8 @@ class ReloadFacts:
     """The members' servers. All others are static."""
     polled: Mapping[str, Mapping[str, RunningServer]] = field(default_factory=dict)
     """HAProxy's servers at the last poll. A member's maintenance that is newer is kept."""
+    starting_down: Collection[ServerKey] = ()
+    """The new servers that need `rise` checks."""
     from_files: bool = False
     """Drop what was set on the socket, as the table in `state` says."""
     is_edit: bool = False

@@ -3,11 +3,13 @@
 The new process is as after a fresh start from its file, with these exceptions:
 
 - Health. A server that a check or its agent keeps out stays out, if it has not moved and something can bring it back.
-  An ignored check stays off. A new server waits for its first check: see `untried_rows`.
+  A check that is off stays off. A new server waits for its first check: see `untried_rows`.
   So does a server that is down, after an edit of its check: see `edited_checks`.
+  A server whose last check has passed keeps its whole `fall`, unless that check was edited.
 - A manual state lasts while the server's own line is unchanged. A member's is in its line, except for a maintenance
   that is newer than the daemon's last poll.
 - In a reload, a static server keeps a weight that was set on the socket, while its own line is unchanged.
+  A member's server keeps only a weight of 0.
 - A server with an unchanged host name keeps its last address if the name does not resolve, or if the name still lists
   it and the server is up or has a manual state. Otherwise it gets the first address. If it was down, it then waits for
   its checks, unless requests would fail meanwhile.
@@ -24,7 +26,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from rosterd.model import AdminState, RunningServer, ServerKey
 from rosterd.model.running import WAIT_SERVER
@@ -44,13 +46,18 @@ from rosterd.proxy.config_text.state_rows import (
     FORCED_MAINT,
     HEALTHY,
     IGNORED,
+    OFF_WHILE_OUT,
+    OFF_WHILE_UP,
     UNTRIED,
     OpState,
     StateRow,
 )
-from rosterd.proxy.kept.edited_checks import gets_fresh_start
+from rosterd.proxy.kept.edited_checks import gets_fresh_start, is_check_edited
 from rosterd.proxy.kept.untried_rows import untried_rows
 from rosterd.proxy.runtime_api.servers_state import HealthRow, health_rows, parse_servers_state
+
+MAX_WITH_FULL_HEALTH: Final = 1000
+"""In a file with more servers, the healthy ones get no row: each would cost the reload 0.08 ms."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,25 +123,37 @@ def kept_rows(
     with_empty = {name: backends.get(name, {}) for name in (*backends, *old.backend_names)}
     rows = {row.key: row for row in untried_rows(with_empty, new)}
     serving = {name for name, shown in backends.items() if any(each.serves for each in shown.values())}
-    servers = list(_staying_servers(old, new, serving, keeping_weight))
+    keeps_fall = len(new.servers) <= MAX_WITH_FULL_HEALTH
+    servers = list(_staying_servers(old, new, serving, new.servers if keeps_fall else keeping_weight))
     changes = {each.key: each.address for each in _address_changes(servers, members, resolved)}
     kept_down = 0
     for server in servers:
         row = _health_row(server)
         if server.key in changes and not server.shown.up and not _can_wait(server):
             row = None
-        if row and row.check != IGNORED:
+        if row and row.check not in (IGNORED, OFF_WHILE_UP):
             kept_down += 1
         row = _with_manual_state(row or _ramp_row(server, warm) or rows.get(server.key), server, members)
         if server.key in members and _has_late_maintenance(server, old):
             row = _late_maintenance_row(row or server.plain_row, server)
         if server.key in keeping_weight:
             row = _with_weight(row, server)
+        elif server.key in members and _is_zeroed(server, old):
+            row = _with_zero(row or server.plain_row, server)
         row = _with_address(row, server, _answer_for(server, resolved), changes.get(server.key))
+        if row is None and keeps_fall and server.key not in changes and _keeps_full_health(server):
+            row = server.plain_row
         if row:
             rows[server.key] = row
     rows = {key: _with_tracked_health(row, rows, new) for key, row in rows.items()}
     return KeptRows(rows, kept_down, backends)
+
+
+def with_down_rows(kept: KeptRows, keys: Collection[ServerKey], new: Configuration) -> KeptRows:
+    """Let these new servers start as down."""
+    lines = ((key, common_definition(new.servers.get(key, ()))) for key in keys)
+    down = {key: StateRow(*key, line.endpoint.port, OpState.DOWN) for key, line in lines if line and line.endpoint}
+    return kept._replace(rows={**kept.rows, **down})
 
 
 def with_undone_states(kept: KeptRows, states: Collection[HealthRow], new: Configuration) -> KeptRows:
@@ -256,7 +275,7 @@ def _has_name_of(shown: HealthRow, endpoint: Endpoint) -> bool:
 
 
 def _health_row(server: _Server) -> StateRow | None:
-    """Return the row of a server that gets no traffic by its checks, or whose check is ignored."""
+    """Return the row of a server that gets no traffic by its checks, or whose check is off."""
     shown = server.shown if server.keeps_agent else _without_agent(server.shown)
     if shown.in_maintenance or server.has_moved:  # a server in maintenance is stopped, whatever its health
         return None
@@ -269,15 +288,34 @@ def _health_row(server: _Server) -> StateRow | None:
     stays_out = not shown.up and _can_come_up(server)
     is_out_by_agent = _is_out_by_agent(shown)
     awaits_first_check = keeps_check and shown.weight == 0 and shown.never_checked and not is_out_by_agent
+    if keeps_check and shown.is_check_off and (stays_out or not is_out_by_agent):
+        return _row_without_check(row, server)
     if stays_out and shown.stopping:
         return row._replace(op_state=OpState.STOPPING, check=UNTRIED if shown.never_checked else FAILED)
     if stays_out or awaits_first_check:
         return _down_row(row, server)
     if is_out_by_agent:
         return row  # it returns with the agent's next response, without `rise` checks
-    if keeps_check and shown.ignores_check and shown.weight > 0:
-        return StateRow(*server.key, server.endpoint.port, OpState.RUNNING, IGNORED, age_s=shown.age_s)
     return None
+
+
+def _row_without_check(row: StateRow, server: _Server) -> StateRow | None:
+    """Return the row of a server whose check an operator or panic mode has turned off."""
+    shown = server.shown
+    if not shown.up:
+        return row._replace(op_state=OpState.STOPPING if shown.stopping else OpState.DOWN, check=OFF_WHILE_OUT)
+    if shown.ignores_check and not shown.weight:
+        return None
+    check = IGNORED if shown.ignores_check else OFF_WHILE_UP
+    return StateRow(*server.key, server.endpoint.port, OpState.RUNNING, check, age_s=shown.age_s)
+
+
+def _keeps_full_health(server: _Server) -> bool:
+    """Without a row, one failed check takes a server down. That is right only if it is failing, or its check is new."""
+    shown, options = server.shown, server.line.options
+    is_sound = server.is_known_up and shown.has_passed
+    has_only_check = options.check and not (options.agent_check or options.disabled or shown.has_agent)
+    return is_sound and has_only_check and not is_check_edited(server.key, server.old, server.new)
 
 
 def _down_row(row: StateRow, server: _Server) -> StateRow:
@@ -365,6 +403,19 @@ def _with_weight(row: StateRow | None, server: _Server) -> StateRow | None:
     if not is_set or would_lose_drain or not is_unedited(server.key, server.old, server.new):
         return row
     return (row or server.plain_row)._replace(weight=shown.weight, initial_weight=shown.initial_weight)
+
+
+def _is_zeroed(server: _Server, old: OldProcess) -> bool:
+    """True if an operator has set a member's weight to 0. The daemon's last poll has its former weight then."""
+    shown = server.shown
+    polled = old.polled.get(shown.backend, {}).get(shown.server)
+    is_plain = not (shown.admin_bits & _SET_ASIDE or shown.has_agent or shown.is_agent_off or server.has_moved)
+    return is_plain and not shown.weight and polled is not None and polled.weight > 0
+
+
+def _with_zero(row: StateRow, server: _Server) -> StateRow:
+    of_line = server.line.options.weight or "1"
+    return row._replace(weight=0, initial_weight=int(of_line)) if of_line.isdecimal() else row
 
 
 def _has_late_maintenance(server: _Server, old: OldProcess) -> bool:

@@ -25,7 +25,7 @@ from rosterd.proxy.kept.addresses import Moves, moves_to_keep, with_moves
 from rosterd.proxy.kept.name_lookups import NameLookups
 from rosterd.proxy.kept.old_process import Ask, read_environment, read_old_process, resolve_names
 from rosterd.proxy.kept.reload_facts import ReloadFacts
-from rosterd.proxy.kept.server_rows import KeptRows, kept_rows, with_undone_states
+from rosterd.proxy.kept.server_rows import KeptRows, kept_rows, with_down_rows, with_undone_states
 from rosterd.proxy.kept.undone_edits import EndedByEdits, Undone, undone_edits
 from rosterd.proxy.referenced_files.references import without_copies
 from rosterd.proxy.reload import Master
@@ -129,7 +129,7 @@ async def _read_handover(ask: Ask, file: ConfigFile, text: str, context: ReloadC
 
     decide = partial(kept_rows, process, new, facts.members, resolved, facts.warm, keeping_weight=static)
     state = with_undone_states(await in_thread(work, decide), undone.states, new)
-    return _Handover(state, all_moves, text, undone.ended)
+    return _Handover(with_down_rows(state, facts.starting_down, new), all_moves, text, undone.ended)
 
 
 def _static(config: Configuration, members: Container[ServerKey]) -> frozenset[ServerKey]:

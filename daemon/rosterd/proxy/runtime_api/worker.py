@@ -191,13 +191,13 @@ class PartialQuery:
     def of(cls, before: Running, others: Iterable[ServerKey], actions: Sequence[Action] = ()) -> PartialQuery | None:
         """Return the query for the servers that these actions change, and for `others`.
 
-        None if a full poll is needed: they are too many, or one has an agent check or tracks another.
+        None if a full poll is needed: they are too many, or one has an agent check, tracks another, or is zeroed.
         """
         ids: dict[ServerKey, int] = {}
         without_check = set()
         for service, name in (*others, *((action.service, action.name) for action in actions)):
             known = before.backends.get(service, {}).get(name)
-            if known is not None and known.agent is not AgentCheck.NONE:
+            if known is not None and (known.agent is not AgentCheck.NONE or known.zeroed_in):
                 return None
             if known is not None:
                 ids[service, name] = known.id

@@ -31,6 +31,7 @@ from rosterd.reconcile.apply.validator import Validator
 from rosterd.reconcile.apply.worker_limit import WorkerLimit
 from rosterd.reconcile.journal.journal import Journal
 from rosterd.reconcile.journal.reload_history import ReloadHistory
+from rosterd.reconcile.observe.former_servers import FormerServers
 from rosterd.reconcile.observe.observer import Observer
 from rosterd.reconcile.observe.poll_schedule import PollSchedule
 from rosterd.reconcile.plan.planner import Planner
@@ -47,6 +48,7 @@ class Reloader:
     file_reloads: FileReloads
     follow_ups: FollowUpReloads
     worker_limit: WorkerLimit
+    former: FormerServers
     installer: Installer
     renderer: IncrementalRenderer
     writer: ConfigWriter
@@ -113,6 +115,7 @@ class Reloader:
 
         applied = replace(applied, warnings=self.warnings.of_reload(applied.warnings))
         self.runtime_updater.on_reloaded()
+        self.haproxy.zeroed.note_lines(outcome.desired.lines)
         mismatch = await self._read_back(applied, outcome)
         self.verdicts.on_reloaded(outcome, plan, mismatch)
         self.history.record(plan, self.verdicts.last_failure)
@@ -138,6 +141,7 @@ class Reloader:
         return ReloadFacts(
             members=_members_of(outcome),
             polled=running.backends if running else {},
+            starting_down=self.former.starting_down,
             from_files=plan.from_files,
             is_edit=running is not None and not is_of_revision(outcome.desired.structure, running.structure),
             warm=self.follow_ups.warm if is_follow_up else None,

@@ -203,6 +203,7 @@ class Decider:
             health_score=self._agent.health_score,
             agent_answers=not self._agent.reachability.error,
             manual_states=self._manual.current,
+            zeroed=self._haproxy.drained_by_weight,
             away=self._manual.lines_that_may_stay(now),
             enabled=self._manual.enabled,
             damped_until=self._membership.damped_until(limits, now),

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from rosterd.model import Running
+from rosterd.proxy.new_listeners import NewListeners
 from rosterd.reconcile.observe.agent_listener import Staleness
 from rosterd.reconcile.observe.edit_reader import EditReader
 from rosterd.reconcile.observe.health_monitor import HealthMonitor
@@ -22,6 +23,7 @@ class ObserveStage:
     staleness: Staleness
     health: HealthMonitor
     verdicts: Verdicts
+    listeners: NewListeners
     inherit: Callable[[Running, float], Awaitable[None]]
     """Lets the first decision start from the servers that HAProxy runs. Later calls do nothing."""
     clock: Callable[[], float]
@@ -58,6 +60,7 @@ class ObserveStage:
         poll = await self.observer.routine_poll()
         if poll.running is not None:
             self.verdicts.on_haproxy_alive()
+            await self.listeners.resume()
             await self.health.judge_checks(poll.running)
         elif poll.has_exited:
             await self.verdicts.on_haproxy_exit()

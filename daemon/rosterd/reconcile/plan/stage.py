@@ -17,6 +17,7 @@ from rosterd.reconcile.config_on_disk import ConfigOnDisk
 from rosterd.reconcile.decide.weighting import Weighting
 from rosterd.reconcile.features import Certificates
 from rosterd.reconcile.journal.journal import Journal, log_drift, log_not_applied
+from rosterd.reconcile.observe.former_servers import FormerServers
 from rosterd.reconcile.observe.observer import Observer
 from rosterd.reconcile.observe.poll_schedule import PollSchedule
 from rosterd.reconcile.observe.sticky_use import StickyUse
@@ -51,6 +52,7 @@ class PlanStage:
     certificates: Certificates
     overdue: OverdueChecks
     first_checks: FirstChecks
+    former: FormerServers
     weighting: Weighting
     planner: Planner
     journal: Journal
@@ -64,6 +66,7 @@ class PlanStage:
             await self._learn_config(goal.outcome, running)
         sticky_in_use = frozenset[str]()
         if running is not None:
+            self.former.update_from(goal.outcome.desired, running)
             sticky_in_use = await self.sticky_use.in_use(self.runtime, goal.outcome.desired, now)
         worker = self._worker_state(running, sticky_in_use)
         weighted = goal
@@ -100,6 +103,7 @@ class PlanStage:
             lost_checks=self.overdue.pop_lost(),
             first_checks=self.first_checks.results(),
             sticky_in_use=sticky_in_use,
+            starting_down=self.former.starting_down,
         )
 
     async def _with_effective_weights(self, goal: Goal, now: float) -> Goal:
