@@ -71,6 +71,7 @@ def test_weight_0_is_a_drain_until_the_next_weight(site, mode):
     for _ in range(2):
         site.reload()
         assert site.answering() == {other.address}
+    assert site.daemon.command("plan").returncode == 0
     site.send(f"set weight nodes/{drained.name} 100%")
     site.until(lambda: site.manual_state(drained) is None, "the drain to end")
     site.wait_served(drained, other)

@@ -209,6 +209,7 @@ class HAProxyFake:
                 "show info;show servers state": self._observation,
                 "show backend": lambda: "# name\nnodes\n\n",
                 "show env": lambda: "HAPROXY_MWORKER=1\n\n",
+                "show stat -1 1 -1": lambda: "# pxname,svname,status,\n\n",
                 "show proc": self._processes,
                 "reload": self._reload,
             }[question]()

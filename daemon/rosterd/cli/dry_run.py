@@ -92,6 +92,7 @@ from rosterd.reconcile.plan.diff import PlanningContext
 from rosterd.reconcile.plan.planner import PlannerInput, next_plan
 from rosterd.reconcile.plan.running_config import find_config, template_servers_of
 from rosterd.reconcile.state.drain_deadline import DrainDeadline
+from rosterd.reconcile.state.zeroed import Zeroed
 from rosterd.services.declared.blocks import DeclaredService
 from rosterd.services.declared.claims import Claims
 from rosterd.services.liveness import only_connecting
@@ -279,7 +280,9 @@ async def _plan(
     if not view.served:
         view = replace(view, served=inherited_lines(running, revision.services, revision.template_servers))
         view = replace(view, manual_states=_manual_states(view.served))
-    view = replace(view, answering=answers_in(running))
+    zeroed = Zeroed.among(view.served, running)
+    running = zeroed.marked(running)
+    view = replace(view, answering=answers_in(running), zeroed=frozenset(zeroed.weights))
     revision = revision.steered(_steering(revision, running, status))
     backends = with_away(*_decided(revision, table, view, status))
     desired = await renderer.desired(revision, revision.steering.applied_to(backends))

@@ -38,12 +38,16 @@ def plan(seen: RunningServer, settings: Mapping[str, float] = NONE, weight: int 
     [
         ("slow_start_s", replace(UP, weight=10)),
         ("error_limit", replace(UP, weight=1)),
-        ("panic_ratio", replace(UP, check_off=True)),
     ],
 )
 def test_adjusted_server_is_no_difference(setting: str, seen: RunningServer) -> None:
     assert plan(seen, {setting: 0.5}) == Nothing()
     assert plan(seen) != Nothing()
+
+
+@pytest.mark.parametrize("settings", [{"panic_ratio": 0.5}, {}])
+def test_check_that_is_off_is_no_difference(settings):
+    assert plan(replace(UP, check_off=True), settings) == Nothing()
 
 
 def test_new_weight_in_the_settings_is_a_difference() -> None:

@@ -43,7 +43,7 @@ LEFT_OUT_OF_SERVICE = {
 LEFT_OUT_OF_PROXY = {
     "addresses, paths, users and capacities": "binary config_file template_file state_dir master_socket "
     "runtime_socket user group chroot http_bind stats_bind runtime_bind syslog_socket error_503_file stderr_file "
-    "maxconn max_checks_per_s",
+    "maxconn max_checks_per_s abstract_sockets",
     "only for the status": "watch_all",
     "the proxies in front": "trusted_proxies accept_proxy_protocol",
     "how HAProxy is run": "access_log_format keep_counters apply_mode health_check_spread_s socket_timeout_s "

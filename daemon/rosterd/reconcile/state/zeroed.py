@@ -22,6 +22,16 @@ class Zeroed:
         """The servers to which the daemon has sent weight 0, and that were not seen with it yet."""
         self._last: Running | None = None
 
+    @classmethod
+    def among(cls, lines: Mapping[str, Mapping[str, Server]], running: Running) -> Zeroed:
+        """Return those that a daemon with these lines has, for another process."""
+        found = cls()
+        for service, servers in lines.items():
+            drained = (each for each in servers.values() if each.is_by_hand and each.state is AdminState.DRAIN)
+            seen = ((each, _server_of(running, (service, each.name))) for each in drained)
+            found.weights |= {(service, line.name): line.weight for line, server in seen if _is_at_zero(server)}
+        return found
+
     def without_new_weights(self, actions: Iterable[Action]) -> tuple[Action, ...]:
         """Return the actions to send. A new weight of such a server is only noted."""
         return tuple(each for each in actions if self._is_to_send(each))

@@ -56,7 +56,7 @@ def test_server_on_a_unix_socket_is_compared_by_its_missing_address(endpoint: st
 @pytest.mark.parametrize(
     "difference",
     [
-        pytest.param({"srv_op_state": "2"}, id="up"),
+        pytest.param({"srv_op_state": "2"}, id="up, but failing"),
         pytest.param({"srv_op_state": "1"}, id="starting"),
         pytest.param({"srv_admin_state": "1"}, id="maintenance by hand"),
         pytest.param({"srv_admin_state": "5"}, id="disabled in the file"),
@@ -65,7 +65,6 @@ def test_server_on_a_unix_socket_is_compared_by_its_missing_address(endpoint: st
         pytest.param({"srv_addr": "192.0.2.2"}, id="another address"),
         pytest.param({"srv_name": "b"}, id="a server that the text does not have"),
         pytest.param({"be_name": "other"}, id="a backend that the text does not have"),
-        pytest.param({"srv_op_state": "2", "srv_uweight": "0", "srv_check_status": "15"}, id="drained and up"),
         pytest.param({"srv_op_state": "2", "srv_check_status": "1"}, id="not checked yet, with traffic"),
         pytest.param(
             {"srv_op_state": "2", "srv_admin_state": "4", "srv_check_status": "1"},
@@ -99,7 +98,16 @@ def test_disabled_check_stays_disabled() -> None:
     assert content == NO_HEALTH + "0 nodes 0 a - 2 0 0 0 9 17 2 100 2 0 0 0 - 80 -\n"
     assert carried(answer(ignored), CHECKED).kept_down == 0
     never_failed = ignored | {"srv_check_status": "15"}
-    assert known_down(answer(never_failed, ignored | {"srv_uweight": "0"}), CHECKED) == NO_HEALTH
+    assert known_down(answer(never_failed), CHECKED) == NO_HEALTH + "0 nodes 0 a - 2 0 0 0 9 1 3 100 2 0 0 0 - 80 -\n"
+    assert known_down(answer(ignored | {"srv_uweight": "0"}), CHECKED) == NO_HEALTH
+
+
+@pytest.mark.parametrize("weight", ["100", "0"])
+def test_server_that_has_passed_keeps_its_full_health_up_to_the_limit(monkeypatch, weight):
+    passed = answer(DOWN | {"srv_op_state": "2", "srv_uweight": weight, "srv_check_status": "15"})
+    assert known_down(passed, CHECKED) == NO_HEALTH + "0 nodes 0 a - 2 0 0 0 0 1 0 100 6 0 0 0 - 80 -\n"
+    monkeypatch.setattr("rosterd.proxy.kept.server_rows.MAX_WITH_FULL_HEALTH", 0)
+    assert known_down(passed, CHECKED) == NO_HEALTH
 
 
 AGENT = DOWN | {"srv_op_state": "2", "srv_agent_state": "22"}

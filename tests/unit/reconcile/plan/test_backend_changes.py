@@ -135,7 +135,7 @@ def test_wait_server_comes_with_its_backend_and_changes_only_by_a_reload() -> No
     waits = SHOP.model_copy(update={"wait_for_server_s": 1.0})
     plan = next_plan(situation(blueprint(FIRST, waits), blueprint(FIRST))).plan
     assert isinstance(plan, Runtime)
-    line = (f"{ProxySettings().wait_socket}.h1", "backup", "set-proxy-v2-tlv-fmt(0xE0)", "shop")
+    line = (f"unix@{ProxySettings().runtime_socket}.w.h1", "backup", "set-proxy-v2-tlv-fmt(0xE0)", "shop")
     assert plan.actions[0] == AddBackend("shop", "roundrobin", line)
     for other in (SHOP, waits.model_copy(update={"protocol": "h2"})):
         assert isinstance(next_plan(situation(blueprint(FIRST, waits), blueprint(FIRST, other))).plan, Reload)

@@ -356,7 +356,7 @@ def test_many_servers_whose_first_check_was_skipped_are_probed_in_slices() -> No
         ({"weight": 3, "checked": False}, server(1), [SetWeight("nodes", "web-1", 100)]),
         ({"weight": 0}, server(1, 1), [SetWeight("nodes", "web-1", 1)]),
         ({"weight": 1}, server(1, 0), [SetWeight("nodes", "web-1", 0)]),
-        ({"check_off": True}, server(1), [EnableChecks("nodes", "web-1")]),
+        ({"check_off": True, "checked": False}, server(1), [EnableChecks("nodes", "web-1")]),
         (
             {"weight": 0, "checked": False},
             server(1, 100, DRAIN),
@@ -366,6 +366,16 @@ def test_many_servers_whose_first_check_was_skipped_are_probed_in_slices() -> No
 )
 def test_changed_field_is_one_command(before: dict[str, object], wanted: Server, expected: list[Action]) -> None:
     assert actions(compare(desired(wanted), running(shown(server(1), **before)), PlanningContext())) == expected
+
+
+@pytest.mark.parametrize(
+    ("context", "is_ours"),
+    [({}, False), ({"ignored": {("nodes", "web-1")}}, True), ({"may_panic": {"nodes"}}, True)],
+)
+def test_only_a_check_that_we_have_turned_off_is_turned_on(context, is_ours):
+    forced = shown(server(1), check_off=True, check_failure=CheckFailure.REFUSED)
+    plan = compare(desired(server(1)), running(forced), PlanningContext(**context))
+    assert plan == (Runtime((EnableChecks("nodes", "web-1"),), ()) if is_ours else Nothing())
 
 
 @pytest.mark.parametrize(
