@@ -13,7 +13,7 @@ from rosterd.config.templates.service_facts import assumed_facts
 from rosterd.members.flap_damping import Penalties
 from rosterd.members.node_entries import NodeEntry
 from rosterd.members.table import Table
-from rosterd.model import Action, Address, Balancer, Endpoint, Member, Running, RunningServer, ServerKey
+from rosterd.model import Action, Address, AdminState, Balancer, Endpoint, Member, Running, RunningServer, ServerKey
 from rosterd.model.backend_facts import BackendFacts
 from rosterd.model.changed_files import ChangedFile, RequestedReloads, RunTimeCount
 from rosterd.model.fingerprint import Generation
@@ -175,6 +175,8 @@ class Report:
     def why_down(self, service: str, server: RunningServer) -> str:
         if (service, server.name) in self.overloaded:
             return OVERLOADED
+        if server.check_off and server.checked and server.state is AdminState.READY:
+            return f"its check is off; to turn it on, send `enable health {service}/{server.name}` to HAProxy's socket"
         if server.rising and (service, server.name) in self.slow_to_rise:
             command = f"set server {service}/{server.name} health up"
             return f"its `rise` checks take long; to bring it back now, send `{command}` to HAProxy's socket"

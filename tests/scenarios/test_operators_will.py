@@ -21,7 +21,9 @@ backend nodes
     option httpchk GET /check
     timeout check 10s
 {%% for server in services["nodes"].servers %%}
-    {{ server.line }} check %(options)s
+    server {{ server.name }} {{ server.address }}:{{ server.port }} id {{ server.id }} weight {{
+        0 if server.state.value == "drain" else server.weight }} check %(options)s{{
+        " disabled" if server.state.value == "maint" }}
 {%% endfor %%}
 %(more)s
 """
@@ -111,8 +113,12 @@ def test_check_that_a_script_has_turned_off_stays_off(site):
         step()
         servers = [site.running_server(each.name) for each in (down, unchecked)]
         assert [(each.check_off, each.up) for each in servers] == [(True, False), (True, True)]
-    site.send(f"enable health nodes/{down.name}")
+    command = f"enable health nodes/{down.name}"
+    assert command in site.daemon.command("explain", down.name).stdout
+    site.send(command)
     site.wait_served(down, unchecked)
+    assert site.daemon.command("reload", "--from-files").returncode == 0
+    assert not site.running_server(unchecked.name).check_off
 
 
 def test_one_failed_check_after_a_reload_takes_no_server_down(site):

@@ -81,6 +81,7 @@ def test_failed_bind_is_repeated_only_once_its_port_is_free(site, taken):
         site.until(lambda: len(site.daemon.events("reload.failed")) >= 4, "further attempts")
         taken.close()
         site.until(lambda: site.accepts(port) and not site.error, "the edit")
+        assert site.daemon.command("reload").returncode == 0
 
 
 def test_frontend_is_resumed_if_the_port_comes_free_during_the_reload(site, taken):

@@ -433,6 +433,8 @@ def _check(report: Report, service: str, seen: RunningServer) -> Stage:
 def _failed_check(report: Report, service: str, seen: RunningServer) -> Stage:
     text = report.why_down(service, seen)
     entry = report.table.entry_of(seen.name)
+    if seen.check_off or (seen.rising and (service, seen.name) in report.slow_to_rise):
+        return _fails("check", text, service=service)  # the text has the remedy
     if seen.is_drained_by_check:
         remedy = "the check gets 404, and the template has `disable-on-404`; the server returns when the check passes"
         return _fails("check", text, remedy=remedy, service=service)

@@ -104,7 +104,7 @@ def server_rows(report: Report, reading: Reading, backend: Backend, names: Itera
             "address": str(server.address),
             "port": server.port,
             "weight": server.weight,
-            "running_weight": seen.weight if seen else None,
+            "running_weight": (0 if seen.zeroed_in else seen.weight) if seen else None,
             "weight_reason": _weight_reason(effective, is_set_aside=(service, name) in report.set_aside),
             "state": server.state.value,
             "up": is_up,

@@ -136,7 +136,9 @@ def deploy_lines(status: schema.Facts) -> Iterator[str]:
 def why_down(row: ServerRow) -> str:
     result = row.get("check") or ""
     reason = row.get("down_reason") or ""
-    if result.endswith("OK") and not reason.startswith(("health check overdue", "probably overloaded", "its `rise`")):
+    if result.endswith("OK") and not reason.startswith(
+        ("health check overdue", "probably overloaded", "its `rise`", "its check is off")
+    ):
         return "health check passed: still recovering, or set down by an agent check or command"
     return reason or f"health check failed{f': {result}' if result else ''}"
 

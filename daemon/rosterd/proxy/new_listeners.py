@@ -59,9 +59,10 @@ class NewListeners:
     async def over_reload(self, running_text: str, text: str) -> AsyncIterator[None]:
         """Note why the reload within the block fails, and resume what it has paused."""
         lines = _lines_in(text)
+        has_new_lines = lines != _lines_in(running_text)
         statuses = {}
         with suppress(ProxyError):
-            statuses = await self._statuses() if lines != _lines_in(running_text) else {}
+            statuses = await self._statuses() if has_new_lines else {}
         try:
             yield
         except ReloadFailed as error:
@@ -69,6 +70,8 @@ class NewListeners:
             self._failure = _Failure(lines, endpoints, str(error))
             await self._resume(statuses)
             raise
+        if has_new_lines or (self._failure and self._failure.lines == lines):
+            self._failure = None  # from now on, HAProxy itself may have that address
         await self._resume(statuses)
 
     async def resume(self) -> None:

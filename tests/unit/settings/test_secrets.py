@@ -52,3 +52,11 @@ def test_only_the_whole_error_has_the_value(tmp_path, shape):
     logged = {text: each.for_log or str(each) for text, each in errors.items()}
     leaks = [f"{text}: {each}" for text, each in logged.items() if WORD.lower() in each.lower()]
     assert not leaks, "\n".join(leaks)
+
+
+@pytest.mark.parametrize("line", ['mode = "https"', 'balance = "round-robin"', 'sticky = "Cookie"', 'hosts = "a.test"'])
+def test_advice_is_not_taken_for_the_value(tmp_path, line):
+    (path := tmp_path / "rosterd.toml").write_text(f'[[services]]\nname = "x"\n{line}\n')
+    with pytest.raises(SettingsError) as raised:
+        load(path)
+    assert raised.value.for_log == str(raised.value)

@@ -14,7 +14,7 @@ _MAX_PATH_BYTES: Final = 97
 """HAProxy binds a longer name first."""
 _LONGEST_ENDING: Final = len(".h1.") + 64
 
-_ABSTRACT: Final = re.compile(r"(\bbind )?abns@rosterd-[0-9a-f]{16}(\.(?:auth|switch\.\w+|h[12](?:\.\S+)?))(?!\S)")
+_ABSTRACT: Final = re.compile(r"abns@rosterd-[0-9a-f]{16}(?=\.(?:auth|switch|h[12])\b)")
 _CONFINING: Final = ("user", "uid", "chroot", "unix-bind")
 
 _WITHOUT_VERIFICATION: Final = re.compile(
@@ -32,11 +32,9 @@ def with_socket_files(text: str, runtime_socket: str) -> str:
     if "abns@rosterd-" not in text or len(prefix.encode()) + _LONGEST_ENDING > _MAX_PATH_BYTES or _is_confined(text):
         return text
 
-    def as_file(found: re.Match[str]) -> str:
-        address = f"unix@{prefix}{found[2]}"
-        return f"bind {address} mode 600" if found[1] else address
-
-    return _ABSTRACT.sub(as_file, text)
+    address = f"unix@{prefix}"
+    with_files = _ABSTRACT.sub(lambda _: address, text)
+    return re.sub(rf"(?m)^[ \t]*bind[ \t]+\S*{re.escape(address)}\S*", r"\g<0> mode 600", with_files)
 
 
 def _is_confined(text: str) -> bool:

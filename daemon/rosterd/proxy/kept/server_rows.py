@@ -3,7 +3,8 @@
 The new process is as after a fresh start from its file, with these exceptions:
 
 - Health. A server that a check or its agent keeps out stays out, if it has not moved and something can bring it back.
-  A check that is off stays off. A new server waits for its first check: see `untried_rows`.
+  A check that is off stays off, for a static server while its own line is unchanged.
+  A new server waits for its first check: see `untried_rows`.
   So does a server that is down, after an edit of its check: see `edited_checks`.
   A server whose last check has passed keeps its whole `fall`, unless that check was edited.
 - A manual state lasts while the server's own line is unchanged. A member's is in its line, except for a maintenance
@@ -105,7 +106,7 @@ def names_to_resolve(new: Configuration) -> set[str]:
     }
 
 
-def kept_rows(
+def kept_rows(  # noqa: PLR0913  keyword-only options
     old: OldProcess,
     new: Configuration,
     members: Container[ServerKey],
@@ -113,6 +114,7 @@ def kept_rows(
     warm: Container[ServerKey] | None = None,
     *,
     keeping_weight: Container[ServerKey] = (),
+    from_files: bool = False,
 ) -> KeptRows:
     """Return what a process that starts from `new` gets. Raises `ProxyGarbled`.
 
@@ -128,7 +130,12 @@ def kept_rows(
     changes = {each.key: each.address for each in _address_changes(servers, members, resolved)}
     kept_down = 0
     for server in servers:
-        row = _health_row(server)
+        is_off_kept = (
+            server.shown.is_check_off
+            and not from_files
+            and (server.key in members or is_unedited(server.key, old.config, new))
+        )
+        row = _health_row(server, is_off_kept=is_off_kept)
         if server.key in changes and not server.shown.up and not _can_wait(server):
             row = None
         if row and row.check not in (IGNORED, OFF_WHILE_UP):
@@ -274,7 +281,7 @@ def _has_name_of(shown: HealthRow, endpoint: Endpoint) -> bool:
 # --- health -------------------------------------------------------------------------------------------------------
 
 
-def _health_row(server: _Server) -> StateRow | None:
+def _health_row(server: _Server, *, is_off_kept: bool = False) -> StateRow | None:
     """Return the row of a server that gets no traffic by its checks, or whose check is off."""
     shown = server.shown if server.keeps_agent else _without_agent(server.shown)
     if shown.in_maintenance or server.has_moved:  # a server in maintenance is stopped, whatever its health
@@ -288,7 +295,8 @@ def _health_row(server: _Server) -> StateRow | None:
     stays_out = not shown.up and _can_come_up(server)
     is_out_by_agent = _is_out_by_agent(shown)
     awaits_first_check = keeps_check and shown.weight == 0 and shown.never_checked and not is_out_by_agent
-    if keeps_check and shown.is_check_off and (stays_out or not is_out_by_agent):
+    is_forced_up = shown.ignores_check and shown.up
+    if keeps_check and (is_off_kept or is_forced_up) and (stays_out or not is_out_by_agent):
         return _row_without_check(row, server)
     if stays_out and shown.stopping:
         return row._replace(op_state=OpState.STOPPING, check=UNTRIED if shown.never_checked else FAILED)

@@ -127,7 +127,9 @@ async def _read_handover(ask: Ask, file: ConfigFile, text: str, context: ReloadC
         new = Configuration(without_copies(text), new.environment)
         process = replace(process, config=Configuration(moved_old, old.environment))
 
-    decide = partial(kept_rows, process, new, facts.members, resolved, facts.warm, keeping_weight=static)
+    decide = partial(
+        kept_rows, process, new, facts.members, resolved, facts.warm, keeping_weight=static, from_files=facts.from_files
+    )
     state = with_undone_states(await in_thread(work, decide), undone.states, new)
     return _Handover(with_down_rows(state, facts.starting_down, new), all_moves, text, undone.ended)
 
