@@ -54,7 +54,8 @@ def test_only_a_checked_server_at_another_endpoint_takes_over(tmp_path):
         node.agent.set_tags("state")
         assert balancer.daemon.command("ready", "--wait=30", "--watch=0", "web1").returncode == 0
         assert "no server would be left" in balancer.daemon.command("maint", "web1").stderr
-        assert "serf tags -set state=drain" in balancer.daemon.command("drain", "--timeout=1", "web1").stderr
+        assert balancer.daemon.command("drain", "--timeout=1", "web1").returncode == 0
+        assert balancer.running_server("web1").weight == 0
 
         recording = str(tmp_path / "decisions")
         for options in ((), ("--anonymous",)):

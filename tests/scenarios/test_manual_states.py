@@ -124,8 +124,6 @@ def test_local_commands_need_no_handler_on_the_node(tmp_path, servers):
         site.start()
         stays, one = site.join(servers[0], "web0"), site.join(servers[1], "web1")
         balancer.wait_served(stays, one)
-        plain = site.run("drain", "--timeout=0.5", "web1")
-        assert (plain.returncode, "rosterd drain --local web1" in plain.stderr) == (10, True)
 
         assert site.run("maint", "--local", "web0").returncode == 0
         assert "no server would be left" in site.run("drain", "--local", "web1").stderr

@@ -46,7 +46,7 @@ class Zeroed:
         self.weights.pop(key, None)
         if isinstance(action, SetWeight) and not action.weight:
             self._ours.add(key)
-        else:
+        elif not isinstance(action, RemoveServer):  # a busy server stays, with our 0
             self._ours.discard(key)
         return True
 
