@@ -211,6 +211,7 @@ def test_first_half_of_a_list_that_is_written_in_two_steps_does_not_apply(site):
     site.changed_file("just changed")
     site.append(OLD)
     site.wait_blocked(NEW)
+    site.daemon.wait_event("list.updated")
     assert [each["changes"] for each in site.daemon.events("list.updated")] == [1]
 
 

@@ -87,6 +87,13 @@ class FileWatch:
         restless = {name: file.settling for name, file in self._files.items() if file.is_restless(now)}
         return [name for name, settling in restless.items() if settling.is_under_way and not settling.has_writer]
 
+    async def unread_restless(self) -> list[str]:
+        """Return the restless files whose newest content is not read yet, although its events may be over or late."""
+        tracker, now = self._tracker, self._clock()
+        restless = [file.reference for file in self._files.values() if file.is_restless(now)]
+        stamps = await tracker.disk.stamps_of(restless) if restless else {}
+        return [name for name, stamp in stamps.items() if stamp != (self._version_of(name) or Version()).stamp]
+
     @property
     def is_any_list_changing(self) -> bool:
         """Whether a list has a change that is not read yet."""
