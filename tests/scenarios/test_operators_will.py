@@ -22,7 +22,7 @@ backend nodes
     timeout check 10s
 {%% for server in services["nodes"].servers %%}
     server {{ server.name }} {{ server.address }}:{{ server.port }} id {{ server.id }} weight {{
-        0 if server.state.value == "drain" else server.weight }} check %(options)s{{
+        0 if server.state.value == "drain" else server.weight }} %(options)s{{
         " disabled" if server.state.value == "maint" }}
 {%% endfor %%}
 %(more)s
@@ -30,7 +30,7 @@ backend nodes
 
 
 class Site(Balancer):
-    def serve(self, count, options="inter 200ms", more=""):
+    def serve(self, count, options="check inter 200ms", more=""):
         self.edit_template(TEMPLATE % {"options": options, "more": more})
         self.start()
         webs = [self.add_web() for _ in range(count)]
@@ -80,6 +80,18 @@ def test_weight_0_is_a_drain_until_the_next_weight(site, mode):
     assert site.running_server(drained.name).weight == 50
 
 
+def test_percentage_ends_weight_0_of_a_server_that_was_added_without_a_weight(site):
+    web, other = site.serve(2, options="")
+    worker = site.running().pid
+    site.send(f"set weight nodes/{web.name} 0")
+    site.wait_other_worker(worker)
+    site.wait_converged()
+    assert site.answering() == {other.address}
+    site.send(f"set weight nodes/{web.name} 100%")
+    site.wait_served(web, other)
+    assert len(site.daemon.events("proxy.reloaded")) == 1
+
+
 def test_weight_0_ends_by_ready_and_by_a_restart_and_no_other_weight_stays(site):
     web, _ = site.serve(2)
     site.send(f"set weight nodes/{web.name} 7")
@@ -122,7 +134,7 @@ def test_check_that_a_script_has_turned_off_stays_off(site):
 
 
 def test_one_failed_check_after_a_reload_takes_no_server_down(site):
-    (web,) = site.serve(1, options="inter 1h fastinter 1h fall 3")
+    (web,) = site.serve(1, options="check inter 1h fastinter 1h fall 3")
     web.server.break_checks()
     site.reload()
     site.until(lambda: site.running_server(web.name).check_failure, "the failed check")
@@ -140,7 +152,7 @@ def test_former_primary_returns_as_down_beside_a_backup(site, way):
                 '\n    acl members src{% for each in services["nodes"].servers %} {{ each.address }}{% endfor %} ::1'
             )
         site.write_settings({"services": [{"name": "nodes", "min_servers": 0}]})
-        (primary,) = site.serve(1, options="inter 200ms rise 9999999", more=more)
+        (primary,) = site.serve(1, options="check inter 200ms rise 9999999", more=more)
         site.leave(primary)
         site.wait_removed(primary)
         site.restart_daemon()
