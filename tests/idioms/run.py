@@ -189,16 +189,18 @@ class Run:
         """The checks wait during the reload, so that the one that fails is the new worker's."""
         for machine in machines:
             machine.hold_checks()
-        await asyncio.to_thread(self.balancer.daemon.command, "reload")
+        await asyncio.to_thread(self._edit, lambda text: text + "# edited\n")  # a command may outlast `timeout check`
         await asyncio.sleep(FIRST_CHECKS_S)
         for machine in machines:
             machine.fail_newest_check()
 
     def _edit_check(self):
+        self._edit(lambda text: re.sub(r"(?<=timeout check )\d+", lambda found: str(int(found[0]) + 1), text))
+
+    def _edit(self, change):
         balancer = self.balancer
         mark = balancer.daemon.mark()
-        text = balancer.template.read_text(encoding="utf-8")
-        balancer.edit_template(re.sub(r"(?<=timeout check )\d+", lambda found: str(int(found[0]) + 1), text))
+        balancer.edit_template(change(balancer.template.read_text(encoding="utf-8")))
         balancer.daemon.wait_event("proxy.reloaded", mark)
 
     # --- waiting -----------------------------------------------------------------------------------------------------
