@@ -92,7 +92,7 @@ def make_releases(laptop, shop):
     deploy("my-app", "first")
     deploy("other-app", "second", "--skip-init")
     deploy("broken-app", "second", "--skip-init --wait 1", 1)
-    shop.run("rollback --watch 0")
+    shop.run("rollback 1 --watch 0")
     laptop.host.docker("tag", "my-app", "shop")
 
 

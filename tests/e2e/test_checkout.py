@@ -92,6 +92,24 @@ def test_development_settings_and_slips_are_refused(file, text, cause):
         Checkout(Selection()).read()
 
 
+@pytest.mark.parametrize("value", ["", '""', "'' # the branch", "\r", "${STAGE}", None])
+def test_empty_name_is_refused_unless_an_option_gives_one(monkeypatch, value):
+    """None stands for the shell."""
+    if value is None:
+        monkeypatch.setenv("COMPOSE_PROJECT_NAME", "")
+    files = [Path("branch.env")]
+    files[0].write_text("KEY=1\n" if value is None else f"COMPOSE_PROJECT_NAME={value}\nKEY=1\n")
+    with pytest.raises(Refused, match="is empty"):
+        Checkout(Selection(env_files=files)).targets()
+    assert Checkout(Selection(name="pr7", env_files=files)).targets().name == "pr7"
+
+
+def test_name_may_come_from_another_variable(monkeypatch):
+    monkeypatch.setenv("STAGE", "pr7")
+    Path("branch.env").write_text("KEY=1\nCOMPOSE_PROJECT_NAME=${STAGE}\n")
+    assert Checkout(Selection(env_files=[Path("branch.env")])).targets().name == "pr7"
+
+
 @pytest.mark.parametrize(
     ("file", "text", "place"),
     [

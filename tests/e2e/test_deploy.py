@@ -206,7 +206,7 @@ def test_app_behind_nginx_is_released_undone_and_rolled_back_with_it(lab: Lab, w
         release("broken", 1, "deploy --try /page")
         until_served(lab, web, 1, WIKI, "2")
         assert (containers(web, "wiki", "nginx"), containers(web, "wiki", "php")) == before
-        release("broken", 0, "rollback")
+        release("broken", 0, "rollback previous")
         until_served(lab, web, 1, WIKI, "1")
     assert failed(responses) == []
     assert {response.body.split()[0] for response in responses} == {"1", "2"}

@@ -75,7 +75,7 @@ def test_project_is_released_undone_and_rolled_back_as_a_whole(team):
         assert "DB_PASSWORD" in question
         assert "devel0pment" not in question
         (other.folder / ".env").unlink()
-        other.run("rollback --watch 3")
+        other.run("rollback previous --watch 3")
 
     assert not failed(responses)
     assert {each.body.split()[2] for each in responses} == {"1"}, "one database has the one order"

@@ -11,7 +11,8 @@ from rosterd_ctl.apply.result import Result
 from rosterd_ctl.apply.switch import Decision, SiteSwitch
 from rosterd_ctl.console import print_message
 from rosterd_ctl.hints import rosterctl
-from rosterd_ctl.state.history import Outcome, Release
+from rosterd_ctl.planning.unasked_snapshots import may_take_snapshot
+from rosterd_ctl.state.history import History, Outcome, Release
 from rosterd_ctl.state.records import Records
 from rosterd_ctl.transfer.artifacts import Artifacts
 
@@ -30,7 +31,7 @@ def recover(context: ApplyContext, records: Records, artifacts: Artifacts) -> Re
         if release.rollback_to is not None and _has_switched_a_site(context, release):
             records.amend(replace(release, outcome=Outcome.FINISHING))
         if records.release.outcome is not Outcome.FINISHING:
-            _mention_snapshots(release)
+            _mention_snapshots(release, records.history)
         return Convergence(context, records, artifacts).converge()
 
 
@@ -59,11 +60,9 @@ def _has_switched_a_site(context: ApplyContext, release: Release) -> bool:
     return False
 
 
-def _mention_snapshots(release: Release) -> None:
-    if release.is_restart:  # it takes none
-        return
+def _mention_snapshots(release: Release, history: History) -> None:
     for site in release.replaced_sites:
-        if release.services[site].takes_snapshot:
+        if may_take_snapshot(release, site, history):
             print_message(
                 f"{site}: a recovery takes no data back: if the old version needs that, see {rosterctl('snapshots')}"
             )

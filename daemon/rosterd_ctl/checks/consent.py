@@ -20,6 +20,7 @@ _ACCEPTED_BY_PATH: Final = (Check.LOST_FILES, Check.UNCOPIED_FILES)
 _LASTING_QUESTIONS: Final = (
     Check.SHARED_DATA,
     Check.SQLITE_WAL,
+    Check.OPEN_COPY,
     Check.UNCHECKED_FILES,
     Check.SHARED_ROUTE,
 )

@@ -178,7 +178,7 @@ class _Search:
 
     def _has_new_entry(self, folder: str) -> bool:
         status = self._status(folder)
-        return status is None or not self._starts.have_written(folder, status.changed_at)
+        return status is None or not self._starts.include(status.changed_at)
 
     def _search(self, group: stored_files.Group, paths: Iterable[str], changes: Changes) -> None:
         stored = []

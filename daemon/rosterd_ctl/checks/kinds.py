@@ -66,6 +66,7 @@ class Check(Enum):
     FOREIGN_DATA = "foreign-data", ASK, ASK, ASK
     SHARED_DATA = "shared-data", ASK, ASK, ASK
     SQLITE_WAL = "sqlite-wal", ASK, ASK, ASK
+    OPEN_COPY = "open-copy", ASK, WARN, None, "projects.md#owners-and-modes"
     HIDDEN_FILES = "hidden-files", WARN, None, None, _MOUNTS
     UNWRITABLE_PATH = "unwritable-path", WARN, WARN, WARN, _MOUNTS
     READABLE_FILE = "readable-file", NOTE_ONCE, NOTE_ONCE, None, "projects.md#owners-and-modes"

@@ -8,6 +8,7 @@ from rosterd_ctl.checks.finding import Finding
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.proposal import Proposal
 from rosterd_ctl.planning.snapshot_checks import bypass, hindrances
+from rosterd_ctl.planning.unasked_snapshots import pulled_stores
 from rosterd_ctl.project.model import EXTENSION, Kind, Project, Service
 
 
@@ -15,7 +16,7 @@ def findings(proposal: Proposal) -> Iterator[Finding]:
     for service in proposal.created:
         if service.takes_snapshot:
             yield from _limits_of_snapshot(proposal, service)
-        elif _has_all_data(proposal.project, service) and not any(_hindrances(proposal, service)):
+        elif _needs_key(proposal.project, service) and not any(_hindrances(proposal, service)):
             fact = "an undo leaves its data as the new version has changed it"
             remedy = "If all of its state lies in its own mounts, `x-rosterd: {snapshot: true}` takes that back too"
             yield Finding(Check.NO_DATA_UNDO, service.name, fact, remedy)
@@ -31,6 +32,10 @@ def _limits_of_snapshot(proposal: Proposal, site: Service) -> Iterator[Finding]:
 def _hindrances(proposal: Proposal, site: Service) -> Iterator[tuple[str, str]]:
     for host in proposal.hosts_of(site):
         yield from hindrances(proposal.definitions, site, host)
+
+
+def _needs_key(project: Project, service: Service) -> bool:
+    return _has_all_data(project, service) and "snapshot" not in service.options and not pulled_stores(project, service)
 
 
 def _has_all_data(project: Project, service: Service) -> bool:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from rosterd_ctl.checks.stored_files import is_named_as_database
+from rosterd_ctl.checks.stored_files import is_named_as_generated
 from rosterd_ctl.state.ledger import START_S
 
 
@@ -23,13 +23,22 @@ class Starts:
 
     def have_written(self, path: str, written_at: float) -> bool:
         """Return whether a file's last write belongs to a start."""
-        latest = written_at + 1 if written_at.is_integer() else written_at  # `docker cp` and tar cut off the fraction
-        if latest <= self.served_at:
-            return True
-        if self.started_at <= self.served_at or is_named_as_database(path):  # a restart touches a database with rows
+        if is_named_as_generated(path):
+            return self.include(written_at)
+        return self._is_in_first(written_at)  # a later start may rewrite a store, with all of its rows
+
+    def include(self, moment: float) -> bool:
+        return self._is_in_first(moment) or self._is_in_latest(moment)
+
+    def _is_in_first(self, moment: float) -> bool:
+        latest = moment + 1 if moment.is_integer() else moment  # `docker cp` and tar cut off the fraction
+        return latest <= self.served_at
+
+    def _is_in_latest(self, moment: float) -> bool:
+        if self.started_at <= self.served_at:
             return False
         # Docker notes the time of a start only once the program runs.
-        return self.started_at - 1 <= written_at <= self.started_at + (self.served_at - self.created_at)
+        return self.started_at - 1 <= moment <= self.started_at + (self.served_at - self.created_at)
 
 
 def assumed_end_of_start(created_at: float, released_at: float) -> float:

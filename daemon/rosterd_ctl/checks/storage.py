@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from typing import Final
 
-from rosterd_ctl.checks.finding import Finding, first_of
+from rosterd_ctl.checks.finding import Finding
 from rosterd_ctl.checks.kinds import Check
 from rosterd_ctl.checks.network import has_same_driver
 from rosterd_ctl.checks.proposal import Proposal
@@ -15,12 +14,9 @@ from rosterd_ctl.planning.missing_data import missing_data
 from rosterd_ctl.planning.placement import shipped_path
 from rosterd_ctl.planning.plan import Step
 from rosterd_ctl.project.model import Kind, Project, Service, Storage
-from rosterd_ctl.project.ownership import closed_by_root, opened_files, path_in_container, stays_readable
 from rosterd_ctl.remote.removals import Removal
 from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.state.endpoints import Neighbours
-
-_SHOWN_FILES: Final = 5
 
 
 def findings(proposal: Proposal) -> Iterator[Finding]:
@@ -35,8 +31,6 @@ def findings(proposal: Proposal) -> Iterator[Finding]:
     for service in proposal.created:
         for host in proposal.hosts:
             yield from _dropped_mounts(service, host)
-        yield from _readable_files(service)
-        yield from _private_files(service, proposal.released(service))
     for service in proposal.project.services.values():
         yield from _abandoned_data(proposal, service)
         for host in proposal.hosts_of(service):
@@ -169,24 +163,6 @@ def _abandoned_data(proposal: Proposal, service: Service) -> Iterator[Finding]:
         fact = f"leaves {min(had - placed)}, and its data there is not copied"
         remedy = f"{rosterctl('deploy', '--copy-data')} copies it" if placed - had else ""
         yield Finding(Check.ABANDONED_DATA, service.name, fact, remedy)
-
-
-def _readable_files(service: Service) -> Iterator[Finding]:
-    if readable := [mount.target for mount in service.mounts if mount.digest and stays_readable(service, mount)]:
-        fact = f"every user in its container can read {', '.join(readable)}"
-        remedy = "to prevent that, mount it as a secret with a `mode`. If it is one already, change or add its `gid`"
-        yield Finding(Check.READABLE_FILE, service.name, fact, remedy)
-
-
-def _private_files(service: Service, released: Service | None) -> Iterator[Finding]:
-    """Yield the files that only root can read, and those that this release opens."""
-    if closed := [path_in_container(target, name) for target, name in sorted(closed_by_root(service))]:
-        fact = f"only root can read {first_of(closed, _SHOWN_FILES)}, which the checkout has as private"
-        remedy = "if its program reads as another user, run `chmod o+rX` on what it needs, or give the service a `user`"
-        yield Finding(Check.PRIVATE_FILE, service.name, fact, remedy)
-    if released and (opened := opened_files(released, service)):
-        fact = f"only root could read {first_of(opened, _SHOWN_FILES)}, and now every user in its container can"
-        yield Finding(Check.LOST_PROTECTION, service.name, fact, "to prevent that, deploy after `chmod o-rwx` on it")
 
 
 def _home_paths(service: Service, host: HostState) -> Iterator[Finding]:

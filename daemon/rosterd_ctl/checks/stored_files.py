@@ -34,6 +34,16 @@ _DATABASE: Final = re.compile(r"\.(db|sqlite3?|db3|rdb|aof|mdb|duckdb|bolt)$|-(w
 _CODE: Final = re.compile(
     r"/(node_modules|vendor|(site|dist)-packages)/|\.([cm]?js|[jt]sx?|map|py|php|rb|s?css|html|md|[mp]o|svg|png|jpg)$"
 )
+_CONFIGURATION: Final = re.compile(
+    r"""
+    ^/etc/ | /(conf|config|conf\.d|static(files)?|assets|dist)/
+    | /[^/]*(config|settings|manifest)[^/]*$
+    | \.(conf|cfg|cnf|ini|env|properties|toml|ya?ml)$
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
+"""With the folders into which a start collects or builds a site's files."""
+_STORE: Final = re.compile(r"/_?(db|data|store|storage)\.\w+$", re.IGNORECASE)
 _JOURNAL: Final = re.compile(r"-(wal|shm|journal)$")
 
 
@@ -51,6 +61,13 @@ def is_surely_disposable(folder: str) -> bool:
 
 def is_named_as_database(path: str) -> bool:
     return bool(_DATABASE.search(path))
+
+
+def is_named_as_generated(path: str) -> bool:
+    """Return whether a file is named as configuration or code, which each start may write anew."""
+    if is_named_as_database(path) or _STORE.search(path):
+        return False
+    return bool(_CONFIGURATION.search(path) or _CODE.search(path))
 
 
 def is_code_of_image(path: str, added: Collection[str]) -> bool:

@@ -131,24 +131,34 @@ def deploy(
             roll_back(session, None, allows_new_data=new_data)
 
 
+def _parse_release(context: click.Context, parameter: click.Parameter, text: str | None) -> int | str | None:
+    if text is None or text == "previous":
+        return text
+    if not text.isdecimal() or not int(text):
+        raise click.BadParameter(f"{text!r} is neither the number of a release nor `previous`", context, parameter)
+    return int(text)
+
+
 @command(needs.ROLLBACK)
-@click.argument("number", metavar="[RELEASE]", type=click.IntRange(1), required=False)
+@click.argument("release", callback=_parse_release, required=False)
 @_release_options
 @_other_version_options
 def rollback(
     *,
-    number: int | None,
+    release: int | str | None,
     new_data: bool,
     **options: Any,  # noqa: ANN401
 ) -> None:
     """Return sites and workers to the previous release, or to RELEASE.
 
-    It runs no migration, and leaves the services with data alone.
+    It runs no migration, and leaves the services with data alone. Without RELEASE, it is refused if the last deploy is
+    undone, and in a script if another commit runs. RELEASE is a number, or `previous` to go back in any case.
     """
     with _release_session(needs.ROLLBACK, **options, is_rollback=True) as session:
         from rosterd_ctl.commands.rollback import roll_back
 
-        roll_back(session, number, allows_new_data=new_data)
+        number = release if isinstance(release, int) else None
+        roll_back(session, number, allows_new_data=new_data, insists=release is not None)
 
 
 @command(needs.RESTART)
@@ -179,7 +189,7 @@ def history(*, as_json: bool) -> None:
 
 @command(needs.SNAPSHOTS)
 def snapshots() -> None:
-    """List the copies of the sites' data that x-rosterd.snapshot has made."""
+    """List the copies of the sites' data that releases and restores have made."""
     with current_session() as session:
         from rosterd_ctl.commands.snapshots import show
 

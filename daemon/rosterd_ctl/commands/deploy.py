@@ -49,7 +49,7 @@ def deploy(
         raise Refused(f"the project has no service {unknown[0]}: name one of {known}, or give its --profile")
     if targets.dotted_keys and not session.survey().history.live_releases:  # no script relies on this file yet
         raise Refused("nothing was changed: correct the keys above")
-    sources = Sources(config, reading.written, checkout.variable)
+    sources = Sources(config, reading.written, checkout.variable, umask=checkout.umask())
     _ = session.context  # a missing host or balancer is reported before a missing engine
     with build_names.own_suffix(session.local_engine, session.project) as suffix:
         built = _build(session, checkout, config, named, suffix)

@@ -12,6 +12,7 @@ from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.missing_data import require_data
 from rosterd_ctl.planning.placement import placement_on
 from rosterd_ctl.planning.rollback import with_own_migrations
+from rosterd_ctl.planning.unasked_snapshots import may_take_snapshot
 from rosterd_ctl.project.model import Document, Kind, Service
 from rosterd_ctl.remote.running import Container, HostState
 from rosterd_ctl.remote.serving import Serving
@@ -211,9 +212,7 @@ def _require_serving_release(migration: Service, hosts: Sequence[HostState], his
 
 def _may_restore_snapshot(history: History) -> bool:
     release = history.unfinished
-    if release is None or release.is_restart:
-        return False
-    return any(service.takes_snapshot for service in release.services.values())
+    return release is not None and any(may_take_snapshot(release, name, history) for name in release.services)
 
 
 def _host_names(service: Service, history: History) -> Sequence[str]:

@@ -11,7 +11,7 @@ from graphlib import TopologicalSorter
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import rosterctl
-from rosterd_ctl.planning import roles
+from rosterd_ctl.planning import roles, unasked_snapshots
 from rosterd_ctl.planning.carry_over import carry_over, predates_details
 from rosterd_ctl.planning.definitions import Definitions
 from rosterd_ctl.planning.departures import Departure, Departures, Takeover, left_out
@@ -63,6 +63,8 @@ class Step:
     """What is stopped just before it starts."""
     may_convert_data: bool = False
     """It is data, and gets another image than the one that has last run."""
+    tries_snapshot: bool = False
+    """It takes a snapshot without the key, if its data is small and the hosts have room."""
 
     def with_late_copies(self, copies: Sequence[LateCopy]) -> Step:
         own = tuple(copy for copy in copies if copy.service == self.service.name)
@@ -94,7 +96,8 @@ class Step:
 
     def __str__(self) -> str:
         if self.action is Action.SWITCH and self.stop_first_reason:
-            return f"stop first, and hold requests, since {self.stop_first_reason}"
+            snapshot = "take a snapshot, " if self.tries_snapshot else ""
+            return f"stop first, {snapshot}and hold requests, since {self.stop_first_reason}"
         return self.action.value
 
 
@@ -485,7 +488,19 @@ class Planner:
         # A missing app has a step of its own already if a predecessor depends on it.
         app_steps = tuple(self._step(app, site=service.name) for app in apps if app.name not in visited)
         visited.update(app.name for app in apps)
-        return [*steps, replace(self._step(service), apps=app_steps)]
+        step = replace(self._step(service), apps=app_steps)
+        return [*steps, replace(step, tries_snapshot=self._tries_snapshot(step))]
+
+    def _tries_snapshot(self, step: Step) -> bool:
+        site = step.service
+        released = self._history.services.get(site.name)
+        if self._request.is_rollback and released and released.options.get("snapshot") is False:
+            return False
+        if step.action is not Action.SWITCH or not step.stop_first_reason:
+            return False
+        if not image_changes(unasked_snapshots.pulled_stores(self._project, site), self._hosts, self._history):
+            return False
+        return unasked_snapshots.is_unhindered(self._definitions, site, [part.service.name for part in step.parts])
 
     @cached_property
     def _dependents(self) -> dict[str, list[str]]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
+from typing import Final
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.hints import rosterctl
@@ -13,6 +14,8 @@ from rosterd_ctl.project.model import Kind, Project
 from rosterd_ctl.remote.running import HostState
 from rosterd_ctl.state.drift import drift
 from rosterd_ctl.state.history import History, Outcome, Release
+
+PREVIOUS: Final = "previous"
 
 
 class Case(Enum):
@@ -42,6 +45,29 @@ def is_done_by_recovery(requested: int | None, recovered: Release | None) -> boo
         return False
     was_deploy = not recovered.is_restart and not recovered.rollback_to
     return was_deploy and recovered.outcome is Outcome.UNDONE
+
+
+def require_running_deploy(history: History, commit: str) -> None:
+    """Raise Refused unless the deploy that a rollback is meant for runs. `deploy || rollback` would undo a good one.
+
+    `commit` is that of a script's checkout, and otherwise empty.
+    """
+    running = history.live_releases[-1]
+    last = next(release for release in reversed(history.releases) if not release.is_restart)
+    if not (last.is_live or last.outcome.is_open or last.rollback_to):
+        fact = f"release {last.number} is undone already"
+    elif _differ(commit, running.commit):
+        fact = f"this checkout has the commit {commit}, and {running.commit} runs"
+    else:
+        return
+    command = rosterctl("rollback", PREVIOUS)
+    raise Refused(f"{fact}, so nothing was changed. To leave release {running.number} all the same, run {command}")
+
+
+def _differ(one: str, other: str) -> bool:
+    """Git abbreviates by the size of a clone, and a test may have changed a file since the deploy."""
+    shorter, longer = sorted((each.removesuffix("-dirty") for each in (one, other)), key=len)
+    return not longer.startswith(shorter)
 
 
 def rollback_target(

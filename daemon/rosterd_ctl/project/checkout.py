@@ -24,6 +24,7 @@ from rosterd_ctl.project.env_files import EnvFiles
 from rosterd_ctl.project.extension import parse_project_keys, parse_service_keys
 from rosterd_ctl.project.ignored_keys import dotted_keys, lost_keys
 from rosterd_ctl.project.model import EXTENSION, Document, External
+from rosterd_ctl.project.umask import Umask
 from rosterd_ctl.project.yaml_text import parse_yaml, require_shallow
 
 OWN_ENGINE: Final = ""
@@ -148,8 +149,10 @@ class Checkout:
         name = self._selection.name
         texts = "".join(map(self._env_files.text_of, self._variable_files()))
         may_be_set = {NAME_VARIABLE, "COMPOSE_ENV_FILES"} & os.environ.keys() or NAME_VARIABLE in texts
-        if not name or not may_be_set:
-            return ""
+        return self._name_beside(name) if name and may_be_set else ""
+
+    def _name_beside(self, name: str) -> str:
+        """Return the COMPOSE_PROJECT_NAME that Compose prefers to a file's `name`; empty if there is none."""
         with self._env_files.options() as env_files:
             command = ["docker", "compose", *env_files, "--file=-", "config", "--format=json"]
             done = run(command, text=json.dumps({"name": name, "services": {}}), folder=self.folder)
@@ -258,6 +261,9 @@ class Checkout:
         # It has not been fetched, unless a shallow clone has only left it out.
         return self._git("rev-parse", "--is-shallow-repository") == "false"
 
+    def umask(self) -> Umask | None:
+        return Umask(self._files[0]) if self._files else None
+
     def _git(self, *arguments: str) -> str:
         try:
             return run(["git", *arguments], folder=self.folder).stdout.strip()
@@ -349,6 +355,7 @@ class Checkout:
         return {name: "" for name in self._unset if not complaints.is_surely_variable(name, template)}
 
     def _parse_targets(self, written: Document) -> Targets:
+        self._refuse_empty_name()
         keys = parse_project_keys(written)
         service_keys = {
             name: parse_service_keys(name, service) for name, service in written.get("services", {}).items()
@@ -382,6 +389,15 @@ class Checkout:
                 entries = self._interpolated({"include": document.get("include", [])}, written["name"])["include"]
                 named = _included_paths(entries, file.parent if is_included else self.folder)
                 files += [path for path in named if path not in files]
+
+    def _refuse_empty_name(self) -> None:
+        """Raise Refused for an empty COMPOSE_PROJECT_NAME, as from an unset branch. Compose would mean production."""
+        if self._selection.name or os.environ.get(NAME_VARIABLE):
+            return
+        texts = "\n".join(map(self._env_files.text_of, self._variable_files()))
+        may_be_empty = re.search(rf"""(?m)^\s*(export\s+)?{NAME_VARIABLE}\s*[=:](?![ \t]*["']?\w)""", texts)
+        if NAME_VARIABLE in os.environ or (may_be_empty and not self._name_beside("no-name-is-set")):
+            raise Refused(f"{NAME_VARIABLE} is empty: give the project's name with -p, or remove the variable")
 
     def _require_own_name(self) -> None:
         """Raise Refused unless the file or -p names the project.

@@ -89,7 +89,7 @@ class ServiceKeys:
 
     hosts: tuple[str, ...] = _key(_parse_hosts, tuple)
     kind: str = _key(_parse_kind, str)
-    snapshot: bool = _key(_parse_flag, bool)
+    snapshot: bool | None = _key(_parse_flag, lambda: None)
     accept: tuple[str, ...] = _key(_parse_accepted, tuple)
     """The ids of the findings that are meant, and the paths that may end with its container."""
 

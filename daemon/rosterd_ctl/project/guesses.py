@@ -111,6 +111,8 @@ def may_be_app(project: Project, service: Service) -> bool:
     """Return whether a service that counts as data may rather be a part of the application."""
     if database_ports(service):
         return False
+    if service.image.is_built:
+        return True
     return service.image.fingerprint in _database_client_images(project) or bool(sites_in_front(project, service))
 
 

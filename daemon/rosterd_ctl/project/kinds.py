@@ -89,8 +89,8 @@ def _stored_options(service: Service, keys: ServiceKeys, config: Document) -> St
         options["kind"] = keys.kind
     if keys.kind == Kind.DATA and has_route(service.labels):
         options["follows_list"] = True
-    if keys.snapshot:
-        options["snapshot"] = True
+    if keys.snapshot is not None:
+        options["snapshot"] = keys.snapshot
     if upstreams := _upstream_services(service, config):
         options["upstreams"] = upstreams
     if required := [mount.target for mount in service.mounts if mount.is_required and mount.storage is Storage.PATH]:

@@ -17,6 +17,7 @@ from typing import Final
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.compose import HOME
 from rosterd_ctl.project.model import CONTENT, Document, LocalPath, Mount, Storage, bound_device
+from rosterd_ctl.project.umask import Umask
 from rosterd_ctl.project.upstreams import parse_upstreams
 
 SEEDED_AT: Final = 1_000_000_000
@@ -42,11 +43,13 @@ class Sources:
         written: Document,
         variable: Callable[[str], str],
         places: Mapping[LocalPath, str] | None = None,
+        umask: Umask | None = None,
     ) -> None:
         self.config = config
         self._written = written
         self._variable = variable
         self._places = places
+        self._umask = umask
         self.local_paths: list[LocalPath] = []
         volumes = self._volumes_of = {name: list(self._volumes(name)) for name in config["services"]}
         devices = dict(self._devices())
@@ -62,7 +65,7 @@ class Sources:
 
         A local path without a place counts as relative.
         """
-        return Sources(self.config, self._written, self._variable, places)
+        return Sources(self.config, self._written, self._variable, places, self._umask)
 
     def _volumes(self, service: str) -> Iterator[tuple[Mount, Path]]:
         """Yield each mount with its path on this machine. All relative ones count as shipped so far."""
@@ -173,17 +176,21 @@ class Sources:
             yield entry, b""
         elif path.is_dir():
             entry.type = tarfile.DIRTYPE
-            entry.mode = 0o755 if path in self._data else path.stat().st_mode & 0o777 | 0o700
+            entry.mode = 0o755 if path in self._data else self._mode(path) | 0o700
             yield entry, b""
             if path not in self._data:
                 for child in sorted(each for each in path.iterdir() if each.name != ".git"):
                     yield from self._entries(child, f"{name}/{child.name}")
         elif not path.is_socket() and not path.is_fifo():
             status = path.stat()
-            entry.mode = status.st_mode & 0o777
+            content = path.read_bytes()
+            entry.mode = self._mode(path, content)
             entry.uid = status.st_uid
             entry.gid = status.st_gid
-            yield entry, path.read_bytes()
+            yield entry, content
+
+    def _mode(self, path: Path, content: bytes = b"") -> int:
+        return self._umask.mode_without(path, content) if self._umask else path.stat().st_mode & 0o777
 
     def _packed(self, mount: Mount, entries: list[Entry]) -> Mount:
         """Pack the files of a mount, and return it with their digest.

@@ -191,6 +191,9 @@ def carry_out(message: dict[str, Any], folder: Path, live: Mapping[str, Path]) -
     _refuse_inner_mounts(live)
     store = Store(folder, live)
     match protocol.parse_snapshot_request(message):
+        case protocol.MeasureSmallSnapshot(max_bytes=max_bytes):
+            store.require_small(max_bytes)
+            store.require_room()
         case protocol.MeasureSnapshot():
             store.require_room()
         case protocol.TakeSnapshot(label=label):

@@ -19,6 +19,7 @@ import shutil
 import subprocess
 import time
 from dataclasses import asdict, dataclass
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from rosterd_node.files import write_durably
@@ -120,6 +121,16 @@ class Store:
         if not self._marker.exists():
             return None
         return self.copy(int(self._marker.read_text()))
+
+    def require_small(self, max_bytes: int) -> None:
+        """Require that the live data has at most so many bytes. Unlike `du`, this stops there."""
+        size = 0
+        for live in self._live.values():
+            for path in chain([live], live.rglob("*")):
+                with contextlib.suppress(FileNotFoundError):  # the site still runs
+                    size += path.lstat().st_blocks * 512
+                if size > max_bytes:
+                    raise OSError(f"it has more than {megabytes(max_bytes)}: `snapshot: true` copies it all the same")
 
     def require_room(self) -> None:
         """Require room for a snapshot, and for a second one if the release fails. The site may still run."""

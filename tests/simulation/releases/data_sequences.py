@@ -159,7 +159,7 @@ class DataSequence:
     def _roll_back(self):
         live = self._world.history().live_releases
         number = self._random.choice(live).number if live and self._chance(0.3) else None
-        self._command(f"rollback {number or ''}", partial(self._world.roll_back, number))
+        self._command(f"rollback {number or ''}", partial(self._world.roll_back, number, insists=True))
 
     def _restart(self):
         named = self._random.choice([(), ("web",), ("db",)])

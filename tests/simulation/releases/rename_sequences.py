@@ -135,7 +135,7 @@ class RenameSequence:
         self._run(f"restart {name}", partial(self._world.restart, name))
 
     def _roll_back(self):
-        self._run("rollback", partial(self._world.roll_back, self._random.choice([None, None, 1])))
+        self._run("rollback", partial(self._world.roll_back, self._random.choice([None, None, 1]), insists=True))
 
     def _reboot(self):
         self.log.append("# web1 reboots")

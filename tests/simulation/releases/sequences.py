@@ -181,7 +181,7 @@ class Sequence:
             self._good_release()
             return
         number, goal = self._random.choice([None, target.number]), self._versions_in(project)
-        run = partial(self._run, f"rollback {number} to {goal}", partial(world.roll_back, number), goal)
+        run = partial(self._run, f"rollback {number} to {goal}", partial(world.roll_back, number, insists=True), goal)
         for _ in range(self._random.choice([1, 1, 2])):
             command, added = run(), world.history().releases[len(history.releases) :]
             # If it has died after its end, another one would return to the newer version.

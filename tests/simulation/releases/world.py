@@ -139,6 +139,7 @@ class World:
     """
 
     def __init__(self, folder):
+        self.commit = "commit"
         self.scheduler, self._folder = Scheduler(), folder
         self.laptop, self.web1, self.web2 = (
             Machine(name, folder / name, self.scheduler) for name in ("laptop", "web1", "web2")
@@ -212,12 +213,12 @@ class World:
             session.artifacts.archives.update(archives)
             session.survey()
             request = Request(project, self.hosts, named, runs_migrations=not skips_migrations)
-            release_version(session, request, "commit", allows_new_data=allows_new_data, copies_data=copies_data)
+            release_version(session, request, self.commit, allows_new_data=allows_new_data, copies_data=copies_data)
 
         return self.run(needs.DEPLOY, release, accidents, Judging(given_wait_s=20, watch_s=watch_s), **options)
 
-    def roll_back(self, number=None, *, accidents=(), allows_new_data=False, **options):
-        action = partial(rollback.roll_back, requested=number, allows_new_data=allows_new_data)
+    def roll_back(self, number=None, *, accidents=(), allows_new_data=False, insists=False, **options):
+        action = partial(rollback.roll_back, requested=number, allows_new_data=allows_new_data, insists=insists)
         judging = Judging(given_wait_s=20, watch_s=3, is_rollback=True)
         return self.run(needs.ROLLBACK, action, accidents, judging, **options)
 
@@ -327,7 +328,7 @@ class World:
         targets = Targets(selection.name or self.source.name, selection.hosts or self.hosts, others=self.other_hosts)
         accepted = {name: service.get("x-rosterd", {}).get("accept", ()) for name, service in self.services.items()}
         targets = replace(targets, accepted=accepted)
-        checkout = SimpleNamespace(person=lambda: "ann", has_project=True)
+        checkout = SimpleNamespace(person=lambda: "ann", commit=lambda: self.commit, has_project=True)
         external = self.source.external if needs.reads_external else External()
         chosen = ChosenProject(selection, checkout, targets, external=external)
         options = Options(yes=options.pop("yes", True), judging=judging or Judging(), **options)

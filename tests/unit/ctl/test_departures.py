@@ -112,7 +112,7 @@ def test_rollback_after_that_undo_keeps_the_backup_that_runs(world):
     rename(world, "backup", "restic")
     world.build(web=Behaviour.CRASHES)
     ends(world.deploy(), 1)
-    ends(world.roll_back(), 0, "[left-out-service]")
+    ends(world.roll_back(insists=True), 0, "[left-out-service]")
     assert (world.served(), backups(world)) == ({"app1"}, {"restic": "always"})
 
 

@@ -144,6 +144,8 @@ def test_site_with_data_is_told_of_its_unused_host_and_of_snapshots(world):
     assert not is_noted(world, "no-data-undo")
     world.services["web"]["volumes"] = [volume("media", "/media")]
     assert is_noted(world, "unused-host", "web2", "/media")
+    assert not is_noted(world, "no-data-undo"), "a new pulled image takes a snapshot by itself"
+    world.images["app"] = replace(world.images["app"], is_built=True)
     assert is_noted(world, "no-data-undo")
 
 

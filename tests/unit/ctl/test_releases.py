@@ -169,7 +169,7 @@ def test_a_migration_that_hangs_outlasts_a_cancel_and_a_rollback(world):
     world.build(migrate=Behaviour.RUNS)
     command = ends(world.deploy(accidents=[Accident("migrate | this is app3", world.cancel)]), 1, "migrate")
     assert "stop shop-migrate-" in ending(command).next
-    ends(world.roll_back(), 0)
+    ends(world.roll_back(insists=True), 0)
     assert (world.served(), world.running("migrate")) == ({"app1"}, ["app3"])
 
 
@@ -270,7 +270,7 @@ def test_a_rollback_goes_back_once_a_partial_undo_has_healed(world):
     assert "rosterctl logs db" in ending(ends(world.deploy(), 1, "db")).next
     database.behaviour = Behaviour.RUNS
     world.wait(30)
-    ends(world.roll_back(), 0)
+    ends(world.roll_back(insists=True), 0)
     assert world.served() == {"app1"}
 
 

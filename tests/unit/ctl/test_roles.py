@@ -274,6 +274,15 @@ def test_half_a_release_has_another_id_in_an_older_history(world):
     assert world.plan().questions == ["unreleased-app"]
 
 
+@pytest.mark.parametrize(("ports", "questions"), [((), ["half-release"]), ((5432,), [])])
+def test_built_service_with_a_volume_may_be_the_app_unless_it_has_a_databases_port(world, ports, questions):
+    del world.services["backend"]["depends_on"]
+    world.images["backend"] = Image("backend", "backend", ports, is_built=True)
+    world.deploy()
+    rebuild_all(world)
+    assert world.plan().questions == questions
+
+
 def test_changed_store_is_no_half_release(world):
     del world.services["backend"]["depends_on"]
     world.services["web"]["depends_on"]["backend"] = STARTED

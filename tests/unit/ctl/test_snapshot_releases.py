@@ -52,7 +52,7 @@ class VouchingBalancer(Balancer):
 
 
 @pytest.fixture
-def world(tmp_path, monkeypatch):
+def copying_world(tmp_path, monkeypatch):
     def run(command, **options):
         if command[0] == "cp" and world.is_disk_full():
             return subprocess.CompletedProcess(command, 1, "", "No space left on device")
@@ -70,13 +70,19 @@ def world(tmp_path, monkeypatch):
     monkeypatch.setattr("tests.simulation.releases.world.Balancer", VouchingBalancer)
     with closing(World(tmp_path)) as world:
         world.hosts, world.is_disk_full, world.web1.docker.on_start = ["web1"], lambda: False, on_start
-        world.services = {
-            "web": {"image": "app", "labels": LABELS, "volumes": [UPLOADS], "x-rosterd": {"snapshot": "true"}},
-            "reader": {"image": "db", "volumes": [UPLOADS | {"read_only": True}]},
-        }
-        assert world.deploy().exit_code == 0, world.command.output
-        world.build(web=Behaviour.FAILS_CHECKS)
         yield world
+
+
+@pytest.fixture
+def world(copying_world):
+    world = copying_world
+    world.services = {
+        "web": {"image": "app", "labels": LABELS, "volumes": [UPLOADS], "x-rosterd": {"snapshot": "true"}},
+        "reader": {"image": "db", "volumes": [UPLOADS | {"read_only": True}]},
+    }
+    assert world.deploy().exit_code == 0, world.command.output
+    world.build(web=Behaviour.FAILS_CHECKS)
+    return world
 
 
 def is_restoring(world):

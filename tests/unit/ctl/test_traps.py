@@ -127,8 +127,19 @@ def test_write_during_the_watch_is_stored_data(world):
     assert command.lines_of("lost-files")[0].endswith(": /app.db [lost-files]")
 
 
-@pytest.mark.parametrize(("path", "after_s", "exit_code"), [("/a.conf", 0, 0), ("/a.db", 0, 2), ("/a.png", 30, 2)])
-def test_files_of_a_later_start_are_only_named_unless_one_is_a_database(world, path, after_s, exit_code):
+@pytest.mark.parametrize(
+    ("path", "after_s", "exit_code"),
+    [
+        ("/a.conf", 0, 0),
+        ("/config.json", 0, 0),
+        ("/a.db", 0, 2),
+        ("/db.json", 0, 2),
+        ("/orders.csv", 0, 2),
+        ("/data.yaml", 0, 2),
+        ("/a.png", 30, 2),
+    ],
+)
+def test_later_start_excuses_only_configuration_and_code(world, path, after_s, exit_code):
     world.deploy()
     world.wait(100)
     (container,) = world.web1.docker.running("web")

@@ -27,6 +27,10 @@ OLD = {"a": {"policy": {"Name": "always"}, "since": "then"}}
         (protocol.ListSnapshots(), {"snapshot": {"action": "list"}}),
         (protocol.MeasureSnapshot(["data"]), {"snapshot": {"action": "measure", "sources": ["data"]}}),
         (
+            protocol.MeasureSmallSnapshot(["data"], 5),
+            {"snapshot": {"action": "limit", "sources": ["data"], "max_bytes": 5}},
+        ),
+        (
             protocol.TakeSnapshot(["data"], Label(**LABEL)),
             {"snapshot": {"action": "take", "sources": ["data"], "label": LABEL}},
         ),

@@ -89,10 +89,6 @@ class Site(Operation):
 
     def apply(self) -> None:
         """Return once the new version serves. Its watch goes on beside the next operations, until `decide`."""
-        records = self._trial.records
-        # Nightly restarts would push out the snapshot from before the last migration.
-        if self.step.service.takes_snapshot and not records.release.is_restart:
-            self._snapshot = SiteSnapshot(self.name, records, self._context.judging.skipped)
         for app in self._apps:
             app.create(self._trial.documents)
             if _old_version_listens(app):
@@ -101,6 +97,7 @@ class Site(Operation):
                 self._background_apps.append(app)
         self.containers.create(self._trial.documents)
         self._record_new()
+        self._snapshot = self._plan_snapshot()
         self._stop_departing()
 
         switch = SiteSwitch(self._context, self.name, self)
@@ -109,6 +106,15 @@ class Site(Operation):
         self._trial.wait_for(lambda: switch.is_serving)
         with ignore_failure("the end of the release then counts as the end of the start"):
             self._record_served(switch.served_at or time.monotonic())
+
+    def _plan_snapshot(self) -> SiteSnapshot | None:
+        records = self._trial.records
+        is_asked = self.step.service.takes_snapshot
+        # Nightly restarts would push out the snapshot from before the last migration.
+        if records.release.is_restart or not (is_asked or self.step.tries_snapshot):
+            return None
+        snapshot = SiteSnapshot(self.name, records, self._context.judging.skipped)
+        return snapshot if is_asked or snapshot.is_cheap() else None
 
     def _record_served(self, served_at: float) -> None:
         """Note the end of the start. What the new containers write from then on may be a client's data."""
