@@ -40,5 +40,5 @@ def differences(oracle, tested):
 
 def is_certain(line):
     """Return whether each run shows this difference. A count depends on the machine's pace."""
-    _, name, _ = line.split(": ")
-    return name not in NOISE
+    _, name, change = line.split(": ")
+    return name not in NOISE and change != "*"

@@ -13,6 +13,8 @@ CHECKS_S = 1.5
 """HAProxy's checks follow an application within this time."""
 LEAVE_S = DRAIN_S + 3.0
 """Old workers end a leaver's sessions up to two seconds after the deadline."""
+POLL_S = 5.0
+"""A daemon has found a change on the socket, and has acted on it, within this time."""
 LOSS_S = 6.5
 """Two of the daemon's own checks can time out within this time."""
 
@@ -47,7 +49,7 @@ SCRIPT = (
     Step("last leave", "leave", ("web4",), LEAVE_S, is_under_load=True),
     Step("all return", "join", MACHINES),
     Step("restart of the daemon", "restart"),
-    Step("weight 0", "zero", ("web3",)),
-    Step("its weight again", "weigh", ("web3",)),
+    Step("weight 0", "zero", ("web3",), POLL_S),
+    Step("its weight again", "weigh", ("web3",), POLL_S),
     Step("one failed check after a reload", "stumble", MACHINES),
 )

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import tomllib
+from fnmatch import fnmatchcase
 from functools import partial
 from pathlib import Path
 
@@ -52,7 +53,8 @@ def test_clients_get_what_the_last_release_gives_them(tmp_path, idiom, programs)
     surprises = None
     for number in range(RUNS):
         found = asyncio.run(compare(idiom, tmp_path / str(number), programs))
-        new = (found.keys() - intended) | (set(filter(is_certain, intended)) - found.keys())
+        unintended = {line for line in found if not any(fnmatchcase(line, each) for each in intended)}
+        new = unintended | (set(filter(is_certain, intended)) - found.keys())
         surprises = new if surprises is None else surprises & new
         if not surprises:
             break
