@@ -48,4 +48,4 @@ def test_private_file_that_a_host_has_open_is_closed_by_the_printed_command(web)
     assert containers(web, "open") == before
     web.run(re.findall(r"`(docker .*)`", question)[0])
     messages(web, "cd open; rosterctl deploy --watch 0 --accept variables", ROUND="2")
-    assert web.run("cd open; rosterctl exec worker stat -c '%u %a' /token").split() == ["0", "600"]
+    assert web.run("stat -c '%u %a' /var/lib/rosterctl/projects/open/seeded/*/content").split() == ["0", "600"]
