@@ -37,7 +37,7 @@ _CODE: Final = re.compile(
 _CONFIGURATION: Final = re.compile(
     r"""
     ^/etc/ | /(conf|config|conf\.d|static(files)?|assets|dist)/
-    | /[^/]*(config|settings|manifest)[^/]*$
+    | /[^/]*(config|settings|manifest)[^/]*$ | /env\.json$
     | \.(conf|cfg|cnf|ini|env|properties|toml|ya?ml)$
     """,
     re.VERBOSE | re.IGNORECASE,

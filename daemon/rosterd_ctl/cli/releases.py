@@ -152,7 +152,7 @@ def rollback(
     """Return sites and workers to the previous release, or to RELEASE.
 
     It runs no migration, and leaves the services with data alone. Without RELEASE, it is refused if the last deploy is
-    undone, and in a script if another commit runs. RELEASE is a number, or `previous` to go back in any case.
+    undone, and in a script if another commit runs. RELEASE is a number, or `previous` to skip both checks.
     """
     with _release_session(needs.ROLLBACK, **options, is_rollback=True) as session:
         from rosterd_ctl.commands.rollback import roll_back

@@ -26,7 +26,7 @@ from rosterd_ctl.project import compose
 from rosterd_ctl.remote.attach import attach, stream_closed
 from rosterd_ctl.remote.engine import Engine, ignore_failure
 from rosterd_ctl.remote.execs import Settings
-from rosterd_ctl.remote.running import ONE_OFF
+from rosterd_ctl.remote.running import ONE_OFF, lock_name
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,9 +77,12 @@ def run(session: Session, call: Call, entrypoint: str | None) -> int:
     """Run a command in a new container, and return its exit code. The engine removes the container at its end."""
     seen = session.survey()
     urls = session.chosen.selection.hosts
+    has_command = bool(call.command or entrypoint)
+    lock = lock_name(session.project)
+    is_locked = bool(seen.history.unfinished) and any(host.engine.container(lock) for host in session.hosts)
     with naming_losses(session):
         job = one_off.one_off(
-            call.service, seen.states, seen.history, urls, has_command=bool(call.command or entrypoint)
+            call.service, seen.states, seen.history, urls, has_command=has_command, is_locked=is_locked
         )
     document = job.document()
     for warning in shared_name_warnings(session):

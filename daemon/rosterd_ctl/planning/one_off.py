@@ -144,9 +144,18 @@ class OneOff:
 
 
 def one_off(
-    name: str, hosts: Sequence[HostState], history: History, urls: Collection[str], *, has_command: bool
+    name: str,
+    hosts: Sequence[HostState],
+    history: History,
+    urls: Collection[str],
+    *,
+    has_command: bool,
+    is_locked: bool = True,
 ) -> OneOff:
-    """Return the container that `run` creates for a service. `urls` are those of `--on`. Raises Refused."""
+    """Return the container that `run` creates for a service. `urls` are those of `--on`. Raises Refused.
+
+    Without `is_locked`, the run of an unfinished release has died, and will restore no snapshot.
+    """
     if history.current is None or not any(host.containers for host in hosts):
         raise _nothing_runs()
     refuse_partly_down(hosts, history)
@@ -176,7 +185,7 @@ def one_off(
         raise Refused(f"{name} belongs on {', '.join(names[name])}, which does not respond: check that host")
     host = max(_among(placed, urls, name), key=lambda host: host.name == history.layout.first_host)
     require_data(definitions.mounts(service, host), host)
-    if project.data_of(service) and _may_restore_snapshot(history):
+    if is_locked and project.data_of(service) and _may_restore_snapshot(history):
         raise Refused(f"a release is under way, whose snapshot could take back what {name} writes: wait for its end")
     return OneOff(definitions, service, host, release)
 

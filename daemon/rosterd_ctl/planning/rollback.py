@@ -55,7 +55,7 @@ def require_running_deploy(history: History, commit: str) -> None:
     running = history.live_releases[-1]
     last = next(release for release in reversed(history.releases) if not release.is_restart)
     if not (last.is_live or last.outcome.is_open or last.rollback_to):
-        fact = f"release {last.number} is undone already"
+        fact = f"release {last.number} {'is undone already' if last.outcome is Outcome.UNDONE else 'has failed'}"
     elif _differ(commit, running.commit):
         fact = f"this checkout has the commit {commit}, and {running.commit} runs"
     else:

@@ -22,9 +22,11 @@ def pulled_stores(project: Project, site: Service) -> list[Service]:
     """Return the parts of a site whose new image is worth a snapshot, which an undo could restore by itself."""
     if site.kind is not Kind.SITE or "snapshot" in site.options or site.order == "start-first":
         return []
-    if project.services_of_kind(Kind.DATA):  # a restore would leave the rest of its state as it is
+    unit = unit_of(project, site)
+    has_database = project.services_of_kind(Kind.DATA) or any(guesses.uses_database(project, part) for part in unit)
+    if has_database:  # a restore would take only a part of its state back
         return []
-    pulled = (part for part in unit_of(project, site) if not part.image.is_built)
+    pulled = (part for part in unit if not part.image.is_built)
     stores = [part for part in pulled if guesses.has_own_volume(project, part) and not part.writes_only_configuration]
     return stores if stores and not bypass(project, site) else []
 

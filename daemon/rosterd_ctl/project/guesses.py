@@ -133,7 +133,7 @@ def may_be_store(project: Project, site: Service) -> bool:
     users = project.services_named(project.users_of(site))
     others = [other for other in users if other.image.fingerprint != site.image.fingerprint]
     has_clients = any(other.connects_to(site.name) for other in others)
-    return has_clients and bool(_written_mounts(site)) and not _uses_database(project, site)
+    return has_clients and bool(_written_mounts(site)) and not uses_database(project, site)
 
 
 def has_own_volume(project: Project, service: Service) -> bool:
@@ -146,7 +146,7 @@ def has_own_volume(project: Project, service: Service) -> bool:
     return any(not _CACHE_OR_LOG.search(mount.target) for mount in own)
 
 
-def _uses_database(project: Project, service: Service) -> bool:
+def uses_database(project: Project, service: Service) -> bool:
     return service.name in _database_clients(project)
 
 
@@ -257,9 +257,9 @@ def may_be_behind(project: Project, site: Service, worker: Service) -> bool:
         return not _is_named_as_worker(worker)
     if not may_be_behind_any_site(project, worker):
         return False
-    is_front = not _uses_database(project, site)
+    is_front = not uses_database(project, site)
     if worker.uses(site.name):  # it may be a client of the site, which cannot start without it
-        return is_front and _uses_database(project, worker)
+        return is_front and uses_database(project, worker)
     return is_front or bool(worker.offered_ports)
 
 
@@ -281,7 +281,7 @@ def possible_fronts(project: Project, worker: Service) -> Iterator[str]:
     """Yield the sites whose app a plain worker may be, although `sites_in_front` has too little evidence."""
     if worker.declared_kind or is_named_as_job(worker) or database_ports(worker) or sites_in_front(project, worker):
         return
-    if not worker.image.is_built and not _uses_database(project, worker):
+    if not worker.image.is_built and not uses_database(project, worker):
         return
     likely = project.users_of(worker)
     if worker.offered_ports and may_be_behind_any_site(project, worker):
@@ -294,7 +294,7 @@ def possible_fronts(project: Project, worker: Service) -> Iterator[str]:
 @project_index
 def _unread_fronts(project: Project) -> list[str]:
     """Return the sites that may be proxies whose configuration is not read."""
-    return [site.name for site in _sites(project) if not site.upstreams and not _uses_database(project, site)]
+    return [site.name for site in _sites(project) if not site.upstreams and not uses_database(project, site)]
 
 
 def may_inherit_app(project: Project, service: Service) -> bool:
@@ -374,7 +374,7 @@ def may_migrate(project: Project, job: Service) -> bool:
     if job.declared_kind or _ASSET_WORD.search(words):
         return False
     uses_data = any(other.kind is Kind.DATA for other in project.services_named(job.used_names))
-    if uses_data or _uses_database(project, job):
+    if uses_data or uses_database(project, job):
         return True
     written = [mount for mount in job.mounts if mount.holds_data and mount.source]
     if written:  # a SQLite file may lie there

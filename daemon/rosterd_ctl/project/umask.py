@@ -44,8 +44,12 @@ class Umask:
     @cached_property
     def _tracked(self) -> set[Path]:
         """The files that git checks out as it has stored them, and the folders of all tracked files."""
-        top = Path(os.fsdecode(_git(self._folder, "rev-parse", "--show-toplevel").removesuffix(b"\n")))
-        if not top.is_absolute():
+        places = os.fsdecode(_git(self._folder, "rev-parse", "--show-toplevel", "--absolute-git-dir")).splitlines()
+        if len(places) != 2:
+            return set()
+        top, repository = map(Path, places)
+        # A clone makes the first, and each pull the second. If both are open, a person has closed the Compose file.
+        if all(path.stat().st_mode & 0o004 for path in (repository, repository / "index") if path.exists()):
             return set()
         names = _git(top, "ls-files", "-z", "--recurse-submodules")
         fields = _git(top, "check-attr", "-z", "--stdin", "filter", names=names).split(b"\0")

@@ -46,6 +46,8 @@ Each reason has its own count, so that no release deletes what a person has set 
 """
 
 SPARE_BYTES = 100_000_000
+FEW_FILES = 20_000
+"""Restoring five times as many can outlast the wait of a held request."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,14 +125,15 @@ class Store:
         return self.copy(int(self._marker.read_text()))
 
     def require_small(self, max_bytes: int) -> None:
-        """Require that the live data has at most so many bytes. Unlike `du`, this stops there."""
+        """Require that the live data has at most so many bytes, and few files. Unlike `du`, this stops there."""
         size = 0
-        for live in self._live.values():
-            for path in chain([live], live.rglob("*")):
-                with contextlib.suppress(FileNotFoundError):  # the site still runs
-                    size += path.lstat().st_blocks * 512
-                if size > max_bytes:
-                    raise OSError(f"it has more than {megabytes(max_bytes)}: `snapshot: true` copies it all the same")
+        paths = (path for live in self._live.values() for path in chain([live], live.rglob("*")))
+        for count, path in enumerate(paths):
+            with contextlib.suppress(FileNotFoundError):  # the site still runs
+                size += path.lstat().st_blocks * 512
+            if size > max_bytes or count > FEW_FILES:
+                limit = megabytes(max_bytes) if size > max_bytes else f"{FEW_FILES:,} files"
+                raise OSError(f"it has more than {limit}: `snapshot: true` copies it all the same")
 
     def require_room(self) -> None:
         """Require room for a snapshot, and for a second one if the release fails. The site may still run."""

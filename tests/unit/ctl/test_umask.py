@@ -72,6 +72,12 @@ def test_file_or_folder_that_somebody_has_closed_further_stays_closed(clone, uma
     assert closed(folder) - ALWAYS_CLOSED == {"index.php", "deep/"}
 
 
+def test_compose_file_that_somebody_has_closed_is_no_umask(clone):
+    folder = clone(0o022)
+    shell(folder, "chmod go= compose.yaml site/index.php site/deep")
+    assert closed(folder) == {"read-only", "index.php", "deep/"}
+
+
 def test_link_counts_as_its_target(clone, tmp_path):
     folder = clone(0o027)
     assert closed(folder, "link") == {"content"}
