@@ -96,7 +96,7 @@ class Step:
 
     def __str__(self) -> str:
         if self.action is Action.SWITCH and self.stop_first_reason:
-            snapshot = "take a snapshot, " if self.tries_snapshot else ""
+            snapshot = "try a snapshot, " if self.tries_snapshot else ""
             return f"stop first, {snapshot}and hold requests, since {self.stop_first_reason}"
         return self.action.value
 
