@@ -1,6 +1,7 @@
 import pytest
 
 from rosterd_ctl.hints import Invocation, set_invocation
+from tests.unit.ctl.copying import copying_world  # noqa: F401  a fixture
 
 
 @pytest.fixture(autouse=True)

@@ -7,12 +7,12 @@ from rosterd_ctl.planning import unasked_snapshots
 from rosterd_ctl.planning.one_off import one_off
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.world import UPLOADS, Accident
-from tests.unit.ctl.test_snapshot_releases import LABELS, SNAPSHOTS, copying_world  # noqa: F401
+from tests.unit.ctl.copying import LABELS, SNAPSHOTS
 from tests.unit.ctl.world import World, bind, port, volume
 
 
 @pytest.fixture
-def world(copying_world):  # noqa: F811
+def world(copying_world):
     """Only the image `db` counts as pulled."""
     world = copying_world
     world.ports["db"] = (8000,)
