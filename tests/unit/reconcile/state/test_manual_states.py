@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from ipaddress import IPv4Address
+from itertools import takewhile
 from typing import TypeAlias
 
 import pytest
@@ -107,8 +108,14 @@ shown_servers = st.dictionaries(
 
 @given(shown_servers, st.lists(shown_servers, min_size=1, max_size=5))
 def test_manual_states_on_one_worker_are_those_that_it_shows_last(first: Shown, later: list[Shown]) -> None:
+    """The state of a server that an operator has given weight 0 is manual too, which a single look cannot tell."""
     observed = seen(worker(1, first), *(worker(1, shown) for shown in later))
-    assert observed.manual.all == observed.manual.shown == seen(worker(1, later[-1])).manual.all
+    expected = dict(seen(worker(1, later[-1])).manual.all)
+    for name, (weight, state) in later[-1].items():
+        looks = takewhile(lambda shown, name=name: name in shown, reversed([first, *later]))
+        if not weight and state is not READY and any(shown[name][0] for shown in looks):
+            expected["nodes", name] = state
+    assert observed.manual.all == observed.manual.shown == expected
 
 
 @given(shown_servers, st.lists(st.tuples(st.integers(2, 4), shown_servers), max_size=6))
