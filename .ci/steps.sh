@@ -95,13 +95,10 @@ set_up() { # LEVEL...
     for level; do compose/setup "$level" || return; done
 }
 
-# Sets up a clone of the last commit, with the newest Python that setup.cfg names, and compiles its unit tests.
-clone_for_newest_python() { # FOLDER
-    local version
-    version=$(sed -n 's/.*Python :: \(3\.[0-9]*\)$/\1/p' setup.cfg | tail -n 1)
-    when_idle micromamba create --yes --quiet --prefix "$work/python" --channel conda-forge "python=$version" &&
-        when_idle git clone --quiet . "$1" &&
-        PYTHON=$work/python/bin/python when_idle make -C "$1" unit T='--collect-only -qq'
+# Sets up a clone of the last commit, and compiles its unit tests. Debian's Python fetches the one that we ship.
+clone_for_shipped_python() { # FOLDER
+    when_idle git clone --quiet . "$1" &&
+        PYTHON=/usr/bin/python3 when_idle make -C "$1" unit T='--collect-only -qq'
 }
 
 # --- What has changed --------------------------------------------------------------------------------------------------

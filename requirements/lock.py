@@ -12,8 +12,9 @@ One file for each place that something is deployed to, and one for each tool's n
 - `docs.lock`: what `make docs` needs; it goes into an environment of its own.
 - `audit.lock`: the same for `make audit`.
 - `mutants.lock`: what `make mutants` and `make coverage` need besides.
-- `browser.lock`: what `make browser` needs besides, without dependencies: of one package only a script is used, and the
-  other has none.
+- `browser.lock`: what `make browser` needs besides, without dependencies: only a script of it is used.
+- `conda.lock`: the client for conda-forge, which any Python from 3.10 on can run.
+- `oldest.lock`: what `make oldest` needs, on Debian 12's Python.
 - `matrix.lock`: what `make matrix` needs besides; it goes into folders of its own, never into .venv.
 - `build.lock`: what builds the project itself.
 
@@ -35,7 +36,8 @@ from typing import Final
 
 HERE: Final = Path(__file__).resolve().parent
 TREE: Final = HERE.parent
-OLDEST_PYTHON: Final = "3.11"
+OLDEST_PYTHON: Final = "3.14"
+FOR_SYSTEM_PYTHON: Final = {"conda.lock": "3.10", "oldest.lock": "3.11"}
 FROM_INDEX_ALONE: Final = ("--no-config", "--no-header", "--no-emit-index-url", "--no-emit-find-links")
 
 
@@ -63,6 +65,8 @@ def requirements() -> dict[str, tuple[str, ...]]:
         "mutants.lock": extra["mutants"],
         "matrix.lock": extra["matrix"],
         "browser.lock": extra["browser"],
+        "conda.lock": extra["conda"],
+        "oldest.lock": extra["oldest"] + extra["registrar"],
         "build.lock": tuple(build),
     }
 
@@ -77,10 +81,11 @@ def solve(uv: str, name: str, lines: tuple[str, ...], options: tuple[str, ...]) 
     Raises:
         subprocess.CalledProcessError: uv found no solution, and has said why.
     """
-    bound = () if name == "dev.lock" else ("--constraints", str(HERE / "dev.lock"))
+    python = FOR_SYSTEM_PYTHON.get(name, OLDEST_PYTHON)
+    bound = () if name in ("dev.lock", *FOR_SYSTEM_PYTHON) else ("--constraints", str(HERE / "dev.lock"))
     subprocess.run(  # noqa: S603  the arguments are this file's own
         [
-            *(uv, "pip", "compile", "--quiet", "--universal", "--python-version", OLDEST_PYTHON),
+            *(uv, "pip", "compile", "--quiet", "--universal", "--python-version", python),
             *("--generate-hashes", "--no-annotate", *FROM_INDEX_ALONE, *bound, *options),
             *(("--no-deps",) if name == "browser.lock" else ()),
             # Before 24.1, pip takes a package that another one wants with extras for a second one, without a pin.

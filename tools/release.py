@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 import os
 import shutil
+import platform
 import subprocess
 import sys
 import tempfile
@@ -25,7 +26,7 @@ from compose.containers.images import NODE_IMAGE, make_images
 from tools import deb
 from tools.dist import DIST, EPOCH, TREE, build_rosterd, build_sdist, build_serf_rpc, source_epoch, uncommitted, version
 from tools.image_archive import normalize_images
-from tools.sbom import DPKG_FORMAT, bill_of_materials, debian_packages, locked_packages
+from tools.sbom import DPKG_FORMAT, bill_of_materials, conda_packages, debian_packages, locked_packages
 
 IMAGES: Final = {
     "rosterd-balancer": "balancer.lock",
@@ -49,8 +50,9 @@ def packages(directory: Path) -> Iterator[Path]:
     yield from debs
     bill = directory / f"rosterd-{version()}.cdx.json"
     product = PackageURL("pypi", None, "rosterd", version())
+    parts = [*_locked("balancer.lock"), *_python()]
     bill.write_text(
-        bill_of_materials(product, ComponentType.APPLICATION, _locked("balancer.lock"), source_epoch()),
+        bill_of_materials(product, ComponentType.APPLICATION, parts, source_epoch()),
         encoding="utf-8",
     )
     yield bill
@@ -76,6 +78,7 @@ def images(directory: Path) -> Iterator[Path]:
             *(f"{name}:{version()}", "--show", f"--showformat={DPKG_FORMAT}"),
         )
         parts = [*debian_packages(listing), *(_locked(lock) if lock else ())]
+        parts += [part for part in _python() if lock and part.name != "openssl"]  # an image has Debian's
         product = PackageURL("docker", None, name, version())
         bill = directory / f"{name.replace('/', '-')}-image-{version()}.cdx.json"
         bill.write_text(
@@ -92,6 +95,10 @@ def checksums(files: list[Path]) -> str:
 
 def _locked(name: str) -> list[PackageURL]:
     return list(locked_packages((TREE / "requirements" / name).read_text(encoding="utf-8")))
+
+
+def _python() -> list[PackageURL]:
+    return list(conda_packages((TREE / "requirements" / "python.lock").read_text(encoding="ascii"), platform.machine()))
 
 
 def _output(*command: str) -> str:

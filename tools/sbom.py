@@ -1,4 +1,4 @@
-"""Lists the packages in a release, as CycloneDX JSON: those of a lock file, and those of a Debian system.
+"""Lists the packages in a release, as CycloneDX JSON: those of the lock files, and those of a Debian system.
 
 The same packages and time give the same text, so that two builds of a release can be compared.
 """
@@ -17,6 +17,8 @@ from cyclonedx.output.json import JsonV1Dot6
 from packageurl import PackageURL
 from packaging.requirements import Requirement
 
+from compose.own_python import pins_of
+
 DPKG_FORMAT: Final = "${Package} ${Version} ${Architecture}\n"
 """What `dpkg-query --show --showformat` prints for `debian_packages`."""
 
@@ -28,6 +30,12 @@ def locked_packages(lock: str) -> Iterator[PackageURL]:
         if requirement.marker is None or requirement.marker.evaluate():
             (specifier,) = requirement.specifier
             yield PackageURL("pypi", None, requirement.name, specifier.version)
+
+
+def conda_packages(lock: str, machine: str) -> Iterator[PackageURL]:
+    """Return Python and the libraries that come with it."""
+    for pin in pins_of(lock, machine):
+        yield PackageURL("conda", None, pin.name, pin.version, {"channel": "conda-forge"})
 
 
 def debian_packages(listing: str) -> Iterator[PackageURL]:

@@ -1,7 +1,7 @@
 FROM debian:trixie-slim
-RUN apt-get update -qq && apt-get install -qq --no-install-recommends haproxy jq python3-venv serf >/dev/null
+RUN apt-get update -qq && apt-get install -qq --no-install-recommends ca-certificates haproxy jq libffi8 libsqlite3-0 serf >/dev/null
 COPY wheels /tmp/wheels
-RUN python3 -m venv /opt/venv
+RUN mv /tmp/wheels/python /opt/python && /opt/python/bin/python3 -m venv /opt/venv
 RUN /opt/venv/bin/pip install --require-hashes --only-binary :all: --find-links /tmp/wheels -r /tmp/wheels/balancer.lock
 RUN /opt/venv/bin/pip install --no-deps --no-index --no-build-isolation /tmp/wheels/rosterd-[0-9]*.whl
 RUN useradd --system --uid 900 --user-group rosterd \

@@ -1,4 +1,4 @@
-"""Installs single programs of conda-forge in `.programs/`, with a conda client from the browser's lock file."""
+"""Installs single programs of conda-forge in `.programs/`, with a conda client from its lock file."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 from testbed.programs.fetch import FOLDER, TREE
 from testbed.programs.packages import run
 
-LOCK = TREE / "requirements" / "browser.lock"
+LOCK = TREE / "requirements" / "conda.lock"
 WITHIN_S = 300
 
 _INSTALL = """

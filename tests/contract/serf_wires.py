@@ -9,7 +9,7 @@ from enum import Enum
 from functools import partial
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
-from typing_extensions import override
+from typing import override
 
 from rosterd.serf.state_change import QUERY
 from rosterd.serf.subscription import SerfListener

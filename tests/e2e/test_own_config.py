@@ -1,11 +1,12 @@
 """examples/own-config and examples/own-image: the first quick start, the tutorial, and restarts of the balancer."""
 
+import platform
 import shutil
 
 import pytest
 
 from compose import HOME
-from compose.containers.images import WHEELS
+from compose.containers.images import WHEELS, fetched_python
 from testbed.containers.lab import needs_lab
 from testbed.containers.quick_start import documented, documented_with, failed
 from testbed.polling import until
@@ -140,7 +141,8 @@ def test_agent_on_another_machine_keeps_its_udp_gossip_with_a_new_container(lab)
 @pytest.mark.release
 def test_own_image_logs_json_and_starts_haproxy_once(lab, tmp_path):
     recipe = shutil.copytree(EXAMPLE.with_name("own-image"), tmp_path / "own-image")
-    build_rosterd(shutil.copytree(WHEELS, recipe / "wheels", dirs_exist_ok=True))
+    build_rosterd(shutil.copytree(WHEELS, recipe / "wheels", symlinks=True, dirs_exist_ok=True))
+    (recipe / "wheels" / fetched_python(platform.machine()).name).rename(recipe / "wheels" / "python")
     shutil.copy(HOME / "requirements" / "balancer.lock", recipe / "wheels")
     dockerfile = recipe / "Dockerfile"  # a container may not reach the package index
     dockerfile.write_text(dockerfile.read_text().replace("--find-links", "--no-index --find-links"))

@@ -22,6 +22,9 @@ from testbed.loopback import free_address
 from testbed.polling import until
 from testbed.serf_agent import SerfAgent
 
+SYSTEM_PYTHON = "/usr/bin/python3"
+"""A web machine runs the relay and the handler with it."""
+
 TIMEOUT_S = 60.0
 POLL_S = 0.01
 LINES = 5000
@@ -104,7 +107,7 @@ def test_relay_copies_all_lines_to_a_reader_that_reads(tmp_path: Path) -> None:
     written = "".join(f"{number} {'x' * 100}\n" for number in range(1000)) + "the end"
     with (tmp_path / "log").open("wb") as log:
         done = subprocess.run(
-            [sys.executable, "-I", "-S", log_relay.__file__],
+            [SYSTEM_PYTHON, "-I", "-S", log_relay.__file__],
             input=written.encode(),
             stdout=log,
             timeout=TIMEOUT_S,
@@ -119,7 +122,7 @@ def test_relay_drops_and_counts_lines_while_its_reader_is_stopped() -> None:
     read_end, write_end = os.pipe()
     lines: list[bytes] = []
     with subprocess.Popen(
-        [sys.executable, "-I", "-S", log_relay.__file__], stdin=subprocess.PIPE, stdout=write_end
+        [SYSTEM_PYTHON, "-I", "-S", log_relay.__file__], stdin=subprocess.PIPE, stdout=write_end
     ) as relay:
         os.close(write_end)
         assert relay.stdin is not None
@@ -150,7 +153,7 @@ def test_command_behind_a_relay_ends_although_nothing_reads_the_journal() -> Non
     ours, its = socket.socketpair()
     with ours, its:
         done = subprocess.run(
-            [sys.executable, "-I", log_relay.__file__, "sh", "-c", "yes $(printf %01000d 1) | head -c 1000000; exit 3"],
+            [SYSTEM_PYTHON, "-I", log_relay.__file__, "sh", "-c", "yes $(printf %01000d 1) | head -c 1000000; exit 3"],
             stdout=its.fileno(),
             stderr=its.fileno(),
             timeout=TIMEOUT_S,
@@ -212,7 +215,7 @@ def with_fake_serf(directory: Path, script: str) -> dict[str, str]:
 def answer(payload: bytes, environ: dict[str, str], *options: str) -> tuple[int, str]:
     """Run the handler as an agent does, as a file without our packages; return its exit code and output."""
     done = subprocess.run(
-        [sys.executable, "-I", "-S", state_handler.__file__, *options],
+        [SYSTEM_PYTHON, "-I", "-S", state_handler.__file__, *options],
         input=payload,
         env=environ,
         cwd="/",

@@ -7,12 +7,13 @@ import sys
 
 import pytest
 
+from compose.containers.images import PYTHON
 from testbed.markdown import Page
 from tests.machines.cluster import Cluster, answers, traffic, until
 from tests.machines.host import obstacle
 from tests.support.documented import commands_in
 from tests.support.packages import TREE, built_wheel, copied_tree
-from tools.deb import PLATFORMS
+from tools.deb import OWN_PYTHON, PLATFORMS
 
 OFFLINE = "cd /srv && PIP_NO_INDEX=1 PIP_FIND_LINKS='/srv/locked /usr/share/python-wheels'"
 """Debian's folder has the wheel of pip, which pipx installs for itself."""
@@ -25,11 +26,10 @@ def documented(page, anchor):
     return [command.text for block in blocks for command in commands_in(block, page)]
 
 
-def download_dependencies(machine, folder):
+def download_dependencies(folder):
     """The machines reach no package index, so they get the locked wheels in a folder."""
-    python = machine.succeed("python3 -c 'import sys; print(*sys.version_info[:2], sep=\".\")'").strip()
     command = [sys.executable, "-m", "pip", "download", "--quiet", "--require-hashes", "--only-binary", ":all:"]
-    command += ["--no-deps", "--dest", folder, "--python-version", python]
+    command += ["--no-deps", "--dest", folder, "--python-version", PYTHON]
     command += [f"--platform={tag}_{os.uname().machine}" for tag in PLATFORMS]
     command += [f"--requirement={TREE}/requirements/{name}.lock" for name in ("balancer", "build")]
     subprocess.run(command, check=True, timeout=300)
@@ -41,12 +41,16 @@ def test_three_commands_make_a_balancer_from_a_wheel(distro, tmp_path):
     apt, pipx, init = documented("setups/debian.md", "from-a-wheel-or-a-git-url")
     with Cluster(distro, []) as cluster:
         balancer, web = cluster.machine("lb1"), cluster.web_server("web1")
-        download_dependencies(balancer, tmp_path / "locked")
+        download_dependencies(tmp_path / "locked")
+        subprocess.run([sys.executable, OWN_PYTHON, tmp_path / "python"], check=True, timeout=300)
         for machine, command in ((balancer, apt), (web, "apt install serf pipx git")):
             shutil.copytree(tmp_path / "locked", machine.root / "srv/locked")
+            shutil.copytree(tmp_path / "python", machine.root / "opt/python", symlinks=True)
             machine.apt("update")
             machine.apt(f"--no-install-recommends {command.removeprefix('apt ')}")
         shutil.copy(built_wheel(copied_tree(tmp_path / "tree"), tmp_path / "wheel"), balancer.root / "srv")
+        with_older_python = pipx.replace("--python /opt/python/bin/python3 ", "")
+        assert ">=3.14" in balancer.run(f"{OFFLINE} {with_older_python}").output
         balancer.succeed(f"{OFFLINE} {pipx}")
 
         nothing = balancer.run(STATE).output

@@ -12,8 +12,12 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
+from compose import own_python
+from compose.containers.images import PYTHON
+
 TREE = Path(__file__).parents[2]
 LOCKS = {path.stem: path.read_text() for path in sorted((TREE / "requirements").glob("*.lock"))}
+PYTHON_LOCK = LOCKS.pop("python")
 PIN = re.compile(
     r"^(?P<name>[a-z0-9-]+)(?P<extras>\[[a-z0-9,-]+\])?==(?P<version>\S+)(?P<rest>[^\\\n]*(?:\\\n[^\\\n]*)*)",
     re.MULTILINE,
@@ -58,6 +62,8 @@ def direct() -> list[tuple[str, Requirement]]:
         ("docs",): extras["docs"],
         ("audit",): extras["audit"],
         ("mutants",): extras["mutants"],
+        ("conda",): extras["conda"],
+        ("oldest",): extras["oldest"] + extras["registrar"],
         ("build",): "\n".join(build),
     }
     return [
@@ -117,3 +123,9 @@ def test_deployed_packages_have_the_tested_versions(lock: str) -> None:
     """Their hashes are the same too."""
     tested = pins("dev")
     assert {name: pin for name, pin in pins(lock).items() if tested.get(name) != pin} == {}
+
+
+def test_each_kind_of_machine_gets_the_same_python() -> None:
+    one, other = ({pin.name: pin.version for pin in own_python.pins_of(PYTHON_LOCK, each)} for each in own_python.SUBDIRS)
+    assert one == other
+    assert one["python"].startswith(f"{PYTHON}.")

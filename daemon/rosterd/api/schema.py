@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from functools import cache
 from typing import Annotated, Any, Final, Literal, final, get_args, get_type_hints
 
-from typing_extensions import TypedDict, is_typeddict
+from typing import TypedDict, is_typeddict
 
 VOLATILE: Final = "volatile"
 """Marks a field that changes by itself all the time, such as an age or a traffic figure; the ETag leaves it out."""

@@ -10,7 +10,7 @@ FROM scratch AS no-shell
 COPY --from=python /libraries /
 COPY --from=python /usr/lib/python3.13 /usr/lib/python3.13/
 COPY --from=python /usr/bin/python3.13 /usr/bin/
-COPY --from=python /opt/venv/lib/python3.13/site-packages /app/
+COPY --from=python /opt/venv/lib/python3.15/site-packages /app/
 COPY plain.py /app/
 WORKDIR /app
 CMD ["/usr/bin/python3.13", "-m", "uvicorn", "plain:app", "--host", "0.0.0.0", "--no-access-log"]

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
-from typing_extensions import is_typeddict
+from typing import is_typeddict
 
 from rosterd.admin.metrics import MetricsCollector
 from rosterd.admin.problem_watch import ProblemWatch

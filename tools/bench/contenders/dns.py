@@ -13,7 +13,7 @@ import signal
 import subprocess
 from typing import TYPE_CHECKING
 
-from typing_extensions import override
+from typing import override
 
 from testbed.haproxy_process import BINARY, HAProxyProcess
 from testbed.loopback import is_free

@@ -10,7 +10,7 @@ import threading
 from abc import abstractmethod
 from typing import TYPE_CHECKING, ClassVar
 
-from typing_extensions import override
+from typing import override
 
 from tools.bench.contenders.contender import Contender, serving
 

@@ -16,7 +16,7 @@ import urllib.request
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from typing_extensions import override
+from typing import override
 
 from testbed.loopback import is_free
 from tools.bench.children import WEB_PORT

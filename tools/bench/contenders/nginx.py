@@ -11,7 +11,7 @@ import http.client
 import subprocess
 from typing import TYPE_CHECKING
 
-from typing_extensions import override
+from typing import override
 
 from testbed.loopback import is_free
 from tools.bench.accounting import children_of

@@ -13,7 +13,7 @@ import subprocess
 from contextlib import closing
 from typing import TYPE_CHECKING, ClassVar
 
-from typing_extensions import override
+from typing import override
 
 from testbed.balancer import ADMIN_PORT, PROGRAM, TEMPLATE
 from testbed.haproxy_process import HAProxyProcess

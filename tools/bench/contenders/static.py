@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from typing_extensions import override
+from typing import override
 
 from testbed.haproxy_process import HAProxyProcess
 from tools.bench.contenders.contender import Contender

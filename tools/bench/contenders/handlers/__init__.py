@@ -16,7 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from typing_extensions import override
+from typing import override
 
 from testbed.haproxy_process import BINARY, HAProxyProcess
 from tools.bench.accounting import usage
