@@ -1,7 +1,5 @@
 """Runs a command to its end, for the build of the images and for the demo."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from collections.abc import Mapping

@@ -12,8 +12,6 @@ Rules:
 - Each wait has a deadline (engine.py).
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

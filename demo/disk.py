@@ -1,7 +1,5 @@
 """Explains to a user why a file cannot be written."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path
@@ -36,5 +34,5 @@ def _me() -> str:
 def _owner(path: Path) -> str:
     try:
         return path.owner()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         return "another user"

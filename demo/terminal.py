@@ -1,7 +1,5 @@
 """Sets the encoding of printed text."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Mapping
 from typing import TextIO

@@ -1,7 +1,5 @@
 """Waits until a condition holds. The error after the deadline names the condition."""
 
-from __future__ import annotations
-
 import asyncio
 from inspect import isawaitable
 from typing import TYPE_CHECKING

@@ -19,7 +19,9 @@ async def newest(subdir: str, cache: Path) -> list[str]:
     """Return the lock's lines for one kind of machine."""
     import rattler  # noqa: PLC0415  `install_client` brings it
 
-    glibc = rattler.GenericVirtualPackage(rattler.PackageName("__glibc"), rattler.Version("2.36"), rattler.BuildString("0"))
+    glibc = rattler.GenericVirtualPackage(
+        rattler.PackageName("__glibc"), rattler.Version("2.36"), rattler.BuildString("0")
+    )
     wanted = [f"python {PYTHON}.* *_cp{PYTHON.replace('.', '')}", "openssl 3.*"]
     gateway = rattler.Gateway(cache_dir=cache)
     records = await rattler.solve(["conda-forge"], wanted, gateway, [subdir, "noarch"], virtual_packages=[glibc])

@@ -1,7 +1,5 @@
 """Chains of certificates for tests: an authority, intermediate authorities, and certificates of sites."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta

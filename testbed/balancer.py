@@ -10,8 +10,6 @@ agent and a small web server. Each wait has a deadline, and its error names the 
 ends every process, and fails if the daemon logged a bug or wrote a line that is no log line.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import os
@@ -24,7 +22,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Any, ClassVar, Self, TypeVar
+from typing import Any, ClassVar, Self
 
 import psutil
 
@@ -70,7 +68,6 @@ SAVES_COVERAGE_S = 15.0
 _NO_TEMPLATE = "{% if"
 
 Json = dict[str, Any]
-T = TypeVar("T")
 
 
 def replace(path: Path, text: str) -> None:
@@ -262,7 +259,7 @@ class Daemon:
         try:
             connection.request("GET", path)
             answer: Json = json.loads(connection.getresponse().read())
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return {}
         else:
             return answer
@@ -593,7 +590,7 @@ class Balancer:
 
     # --- waiting ------------------------------------------------------------------------------------------------
 
-    def until(self, condition: Callable[[], T], what: str, within: float = WITHIN_S) -> T:
+    def until[T](self, condition: Callable[[], T], what: str, within: float = WITHIN_S) -> T:
         """Wait for a condition; a failure shows the end of the daemon's log."""
         return until(condition, what, within, details=self.daemon.tail)
 

@@ -7,8 +7,6 @@
 A `Look` has the properties that differ between readers: width, light or dark, JavaScript, and motion.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 import shutil
@@ -16,7 +14,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from selenium import webdriver
 from selenium.common.exceptions import StaleElementReferenceException
@@ -25,8 +23,6 @@ from selenium.webdriver.common.by import By
 from selenium.webdriver.remote.webelement import WebElement
 
 from testbed.polling import until
-
-T = TypeVar("T")
 
 WITHIN_S = 60.0
 POLL_S = 0.01
@@ -141,7 +137,7 @@ class Browser:
         entries = self._driver.get_log("browser")  # type: ignore[no-untyped-call]  # the only untyped method
         return [str(entry["message"]) for entry in entries]
 
-    def until(self, condition: Callable[[Browser], T], what: str, within: float = WITHIN_S) -> T:
+    def until[T](self, condition: Callable[[Browser], T], what: str, within: float = WITHIN_S) -> T:
         """Evaluate the condition until it is true, and return its result."""
 
         def evaluated() -> T | None:

@@ -14,8 +14,6 @@ Two more things save processor time:
 the process that requested them, which can wait for them as for any other child.
 """
 
-from __future__ import annotations
-
 import atexit
 import ctypes
 import gc

@@ -1,7 +1,5 @@
 """Stopped processes, as on a virtual machine during a live migration."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

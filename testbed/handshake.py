@@ -1,7 +1,5 @@
 """The certificate that a server shows to a client."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 

@@ -3,8 +3,6 @@
 `HAPROXY` in the environment names another program than `haproxy`, so that the same tests run on another version.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -10,8 +10,6 @@ Needs root and `ip` (Debian's iproute2). The island is a network namespace; the 
 with the addresses that `outside` has returned. Both are removed when the context is left.
 """
 
-from __future__ import annotations
-
 import ctypes
 import itertools
 import os

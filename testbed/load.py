@@ -1,23 +1,18 @@
 """The demo's load generator beside a test."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, closing, contextmanager
-from typing import TypeVar
 
 from demo.traffic.load import Load, LoadPlan, OpenLoop
 
 PATIENT_S = 30.0
 """The timeout of requests that must not fail: a busy machine can exceed that of the demo."""
 
-AnyLoad = TypeVar("AnyLoad", bound=OpenLoop)
-
 
 @contextmanager
-def in_a_thread(load: AnyLoad, enter_network: Callable[[], None] | None = None) -> Iterator[AnyLoad]:
+def in_a_thread[AnyLoad: OpenLoop](load: AnyLoad, enter_network: Callable[[], None] | None = None) -> Iterator[AnyLoad]:
     """Send requests beside a test that blocks; the thread calls `enter_network` first."""
     with closing(asyncio.new_event_loop()) as loop, ThreadPoolExecutor(1, initializer=enter_network) as thread:
         sending = thread.submit(loop.run_until_complete, load.run())
@@ -29,7 +24,7 @@ def in_a_thread(load: AnyLoad, enter_network: Callable[[], None] | None = None) 
 
 
 @asynccontextmanager
-async def in_a_task(load: AnyLoad) -> AsyncIterator[AnyLoad]:
+async def in_a_task[AnyLoad: OpenLoop](load: AnyLoad) -> AsyncIterator[AnyLoad]:
     """Send requests in the event loop of the test."""
     task = asyncio.create_task(load.run())
     try:

@@ -9,8 +9,6 @@ Ports are handed out in the same way, from below the range that the kernel choos
 could be given out again, to a second call or to a client's connection, before its server listens on it.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import socket

@@ -1,7 +1,5 @@
 """Members for tests: a builder with plain values, and hypothesis strategies for what a network may send."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from itertools import product
 

@@ -1,20 +1,15 @@
 """Waiting in a test that blocks; `waiting` has the same for an event loop."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 POLL_S = 0.02
 MAX_REST_S = 0.1
 WITHIN_S = 90.0
 """The limit of every wait: most conditions hold within a moment, but a busy machine may need long."""
 
-T = TypeVar("T")
 
-
-def until(
+def until[T](
     condition: Callable[[], T],
     what: str,
     within: float = WITHIN_S,

@@ -1,7 +1,5 @@
 """Receivers of rosterd's messages: a real SMTP server, and a web server for webhooks and heartbeats."""
 
-from __future__ import annotations
-
 import email
 import email.policy
 import json

@@ -1,7 +1,5 @@
 """Reports of daemons in known states, from which tests and generated documents make the answers of a daemon."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import IPv4Address
 

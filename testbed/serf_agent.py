@@ -9,8 +9,6 @@ settings, secrets among them, are in a file that only its owner may read, and it
 method waits in the calling thread; inside an event loop use `spawn` (which does not wait) or `asyncio.to_thread`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -6,8 +6,6 @@ agent; the fake implements only what they cover. It answers in order, connection
 to a command that comes before auth, and another to its body.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import re

@@ -1,7 +1,5 @@
 """Gives a process a fraction of a core, as a busy or small machine does. Needs no privileges."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

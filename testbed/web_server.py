@@ -9,8 +9,6 @@ called, or two minutes. `/check` answers 503 after `break_checks`, and each thir
 `fail_some`. With a PEM file (certificate and key) it serves HTTPS.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -108,7 +106,7 @@ class _Handler:
         try:
             while await self._answer(reader, writer):
                 await writer.drain()
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             return
         finally:
             writer.close()

@@ -8,7 +8,6 @@ import gc
 import os
 from collections.abc import Generator
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 
@@ -17,8 +16,6 @@ from tests.distribution import FilesAndLongTests, long_ones_first
 from tests.forks import Forks
 from tests.shared_fixtures import SharedFixtures
 from tests.times import Stopwatch
-
-Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
 # A failed assertion in a shared file shows its values, like one in a test.
 pytest.register_assert_rewrite("testbed")
@@ -117,7 +114,7 @@ def _deselect_further_cases(config: pytest.Config, items: list[pytest.Item]) -> 
     items[:] = first.values()
 
 
-def _refuse_skip(report: Report) -> Report:
+def _refuse_skip[Report: (pytest.TestReport, pytest.CollectReport)](report: Report) -> Report:
     if IN_CI and report.skipped and not hasattr(report, "wasxfail"):
         report.outcome = "failed"
         report.longrepr = f"{report.nodeid} was skipped, which CI does not allow: {_reason(report.longrepr)}"

@@ -6,8 +6,6 @@ short tests of the others fill the gaps at the end. Within each group, the longe
 A test with the mark `minutes` comes before all others.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from functools import cache
 from pathlib import Path

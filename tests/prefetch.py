@@ -4,8 +4,6 @@ These are the stock applications, oauth2-proxy, and other versions of HAProxy an
 suite that needs it tries again.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from functools import partial

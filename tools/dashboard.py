@@ -4,8 +4,6 @@ The JSON of a dashboard is hard to edit by hand. This module has the panels with
 `test_monitoring.py` checks that the file is up to date, and that each query is valid.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator

@@ -8,8 +8,6 @@ The same sources give the same bytes. Every file has the time of the last commit
 owner and permissions do not depend on those of the clone.
 """
 
-from __future__ import annotations
-
 import gzip
 import os
 import shutil

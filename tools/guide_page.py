@@ -3,8 +3,6 @@
 During an outage the manual may be out of reach, but the balancer is not. Links to other pages become plain text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final

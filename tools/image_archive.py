@@ -5,8 +5,6 @@ wrote. Without these, two builds of one tree have the same digests. BuildKit can
 (`rewrite-timestamp`); this works with every engine.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import json

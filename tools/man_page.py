@@ -4,8 +4,6 @@ Names, options and their help come from the command line, files and their meanin
 `tools/reference`. This module has the rest. The text is roff with the macros of man(7).
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Collection, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Makes the report of `make mutants`: a table of modules, the mutants that no test noticed, and the exit code."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Sequence
 from dataclasses import dataclass

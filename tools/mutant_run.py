@@ -4,8 +4,6 @@ mutmut lacks three kinds of changes that show most about tests. They are added h
 returned, an operand of `and` or `or` is dropped.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

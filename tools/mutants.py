@@ -11,8 +11,6 @@ modules, and the changes after which the program does the same, each with its re
 Exit codes: 0 at least 95 % were noticed, 1 fewer were, 2 no valid result: none or not all of them were tried.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -5,12 +5,10 @@ of the packages in each of them (CycloneDX), and the checksums of all these file
 as long as the machine has the same compilers and packers, and the same base image.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
-import shutil
 import platform
+import shutil
 import subprocess
 import sys
 import tempfile

@@ -3,8 +3,6 @@
 The same packages and time give the same text, so that two builds of a release can be compared.
 """
 
-from __future__ import annotations
-
 import re
 import uuid
 from collections.abc import Iterable, Iterator

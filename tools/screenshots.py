@@ -3,8 +3,6 @@
 `python -m tools.screenshots [SCENE ...]` takes those of all scenes, or of the named ones.
 """
 
-from __future__ import annotations
-
 import io
 import math
 import os

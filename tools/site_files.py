@@ -4,8 +4,6 @@ The manual links to files outside of `docs/`, such as the examples. Each file ke
 works both in a clone and on the site.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -3,8 +3,6 @@
 Exit codes: 0 stopped by a signal, 2 wrong settings, 3 cannot listen (uvicorn logs the reason).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -11,8 +11,6 @@ Rules: nothing blocks the event loop. The delay is the only state, and belongs t
 that names the wrong key. A client that disconnects is one line in the log.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import socket

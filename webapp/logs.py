@@ -1,7 +1,5 @@
 """Logs one JSON object per line to standard output, with the keys of rosterd's own logs: time, level, event."""
 
-from __future__ import annotations
-
 import json
 import logging
 import sys

@@ -4,8 +4,6 @@ A machine's own are the loopback networks, and the network of each address that 
 none.
 """
 
-from __future__ import annotations
-
 import socket
 from ipaddress import IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import TYPE_CHECKING

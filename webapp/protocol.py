@@ -3,8 +3,6 @@
 uvicorn writes them apart. A server that is killed between the two leaves half a response, which no balancer can retry.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import cast
 

@@ -11,8 +11,6 @@
 The nodes share the secret, so that each node can continue the session of another one.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
 from pathlib import Path

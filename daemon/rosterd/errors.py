@@ -4,8 +4,6 @@ Raise the narrowest class. Its text names the key, file, member or address, and 
 convert the exceptions of libraries to these classes, so that `except RosterdError` is enough everywhere else.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar, Self
 
 

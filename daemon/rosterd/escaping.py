@@ -5,8 +5,6 @@ injective, so that two different raw names never become one; `raw_of` is its inv
 `escaped`, which keeps all printable characters.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Validates configurations with HAProxy as the daemon would, without installing them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from pathlib import Path
@@ -62,7 +60,7 @@ async def check_server_lines(renderer: Renders, revision: ConfigRevision) -> Non
         except ConfigRefused as refused:
             file = RefusedFile(str(settings.proxy.config_file), text, revision.template.own_lines.origins())
             return refusal_without_values(str(refused), file)
-        except (ProxyBinaryError, OSError):
+        except ProxyBinaryError, OSError:
             pass
         return ""
 

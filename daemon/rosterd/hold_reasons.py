@@ -1,7 +1,5 @@
 """Why a server is kept although its member is gone or draining: the wording for the log, the page and the commands."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

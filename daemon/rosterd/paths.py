@@ -3,8 +3,6 @@
 Vocabulary: what an operator writes, what the daemon keeps, and what is gone with the next boot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

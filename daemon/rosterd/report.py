@@ -1,7 +1,5 @@
 """A frozen snapshot of the daemon. It is all that the admin interface and the commands see of it. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Mapping, Sequence
 from dataclasses import dataclass, field
 

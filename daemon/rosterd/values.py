@@ -4,8 +4,6 @@ A valid value needs no further check: text for HAProxy's configuration is one wo
 a duration is positive where 0 would mean no limit.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from functools import cache

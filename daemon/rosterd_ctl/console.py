@@ -1,7 +1,5 @@
 """Messages and questions for the user, and Ctrl-C."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Passes the user's input on to a command, which sees an end only if the input has really ended."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -3,8 +3,6 @@
 f"{name} is not running: {rosterctl('restart', name)} starts it"
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,19 +1,14 @@
 """Runs programs and threads on this machine."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from rosterd_ctl import log
 from rosterd_ctl.errors import LocalFault, Refused
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 
 @contextlib.contextmanager
@@ -64,13 +59,13 @@ def open_process(
 
 
 @contextlib.contextmanager
-def in_background(job: Callable[[], R]) -> Iterator[Future[R]]:
+def in_background[R](job: Callable[[], R]) -> Iterator[Future[R]]:
     """Run a job beside the block, which stays open to Ctrl-C, and then await its end. Its error is in the future."""
     with ThreadPoolExecutor(1) as pool:
         yield pool.submit(job)
 
 
-def in_parallel(job: Callable[[T], R], items: Iterable[T]) -> list[R]:
+def in_parallel[T, R](job: Callable[[T], R], items: Iterable[T]) -> list[R]:
     """Run a job for each item at once, and return the results. An error is raised once all jobs have ended."""
     with ThreadPoolExecutor(32) as pool:
         futures = [pool.submit(job, item) for item in items]

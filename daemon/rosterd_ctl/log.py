@@ -6,8 +6,6 @@ message it gets the name of the class, and of an error the class, the number and
 parameter for free text.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import re

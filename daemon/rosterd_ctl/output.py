@@ -1,7 +1,5 @@
 """Writes the output of programs to standard output, which `cli/stdout.py` has made report each failed write."""
 
-from __future__ import annotations
-
 import io
 import subprocess
 import sys

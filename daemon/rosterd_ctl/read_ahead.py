@@ -4,8 +4,6 @@ Two seconds after a process has ended, Docker drops the output that it could not
 So a slow reader, as in `rosterctl exec db pg_dump | upload`, may slow the stream down, but must never stop it.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections import deque

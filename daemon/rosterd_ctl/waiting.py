@@ -1,7 +1,5 @@
 """Waits for a condition. Every loop of rosterctl that sleeps is this one."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final

@@ -4,12 +4,10 @@ Nothing about a shape is taken on trust: what does not fit raises `OutOfStep` wi
 a generator that yields whenever it needs more bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import lru_cache, partial
 from operator import itemgetter
-from typing import Final, TypeVar
+from typing import Final
 
 from serf_rpc.errors import OutOfStep
 from serf_rpc.messages import Joined, Located, Members, Message, QueryEnded, RecordSkipped
@@ -31,8 +29,6 @@ from serf_rpc.values import (
     text_of,
 )
 
-_Value = TypeVar("_Value")
-
 Reader = Callable[[Unpacking], Partial[Message]]
 
 
@@ -46,7 +42,7 @@ def as_map(item: object, where: str) -> Map:
     return item
 
 
-def field(item: Map, key: bytes, kind: type[_Value], where: str) -> _Value:
+def field[Value](item: Map, key: bytes, kind: type[Value], where: str) -> Value:
     """Return the value of a key, which must be there and exactly of this kind."""
     value = item.get(key)
     if type(value) is not kind:  # exactly: a bool is no number here

@@ -15,11 +15,9 @@ Every method raises:
     AuthRequired: the agent wants an auth key, and `connect` was given none.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from typing import Final, TypeVar
+from typing import Final
 
 from serf_rpc import requests
 from serf_rpc.connection import Connection, Deadlines, Records, open_connection
@@ -43,8 +41,6 @@ from serf_rpc.values import (
 DEFAULT_PORT: Final = 7373
 
 DEADLINES: Final = Deadlines()
-
-_Kind = TypeVar("_Kind")
 
 
 @asynccontextmanager
@@ -225,15 +221,15 @@ class Agent:
 
     # --- inside -------------------------------------------------------------------------------------------------
 
-    async def _ask(self, request: Request, kind: type[_Kind], within: float | None = None) -> _Kind:
+    async def _ask[Kind](self, request: Request, kind: type[Kind], within: float | None = None) -> Kind:
         reply = await self._connection.call(request, self._deadlines.reply_s if within is None else within)
         return _as_kind(reply, kind)
 
-    def _records(self, request: Request, read: Callable[[Message], _Kind]) -> Records[_Kind]:
+    def _records[Kind](self, request: Request, read: Callable[[Message], Kind]) -> Records[Kind]:
         return Records(self._connection, request, self._deadlines.reply_s, read)
 
 
-def _as_kind(message: Message, kind: type[_Kind]) -> _Kind:
+def _as_kind[Kind](message: Message, kind: type[Kind]) -> Kind:
     if not isinstance(message, kind):
         raise OutOfStep(f"{type(message).__name__} where {kind.__name__} was due")
     return message

@@ -11,15 +11,13 @@ Rules:
 - What is held for a slow reader is bounded: a subscription with too many unread records ends with `RecordsLost`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
-from typing import Final, Generic, Self, TypeVar, cast
+from typing import Final, Self, cast
 
 from serf_rpc import requests
 from serf_rpc.errors import AgentUnreachable, OutOfStep, RecordsLost, SerfRpcError
@@ -30,8 +28,6 @@ from serf_rpc.requests import Request
 
 MAX_UNREAD: Final = 4_096
 """Records of one subscription that are held for its reader."""
-
-_Record = TypeVar("_Record")
 
 
 @dataclass(frozen=True, slots=True)
@@ -259,7 +255,7 @@ class _Channel:
         return self._records.popleft()
 
 
-class Records(Generic[_Record]):
+class Records[Record]:
     """Records as they come: `async for` subscribes, and ends the subscription with the loop.
 
     `async with` subscribes at once and ends the subscription with the block; `async for` inside it may be left and
@@ -267,7 +263,7 @@ class Records(Generic[_Record]):
     """
 
     def __init__(
-        self, connection: Connection, request: Request, within: float, read: Callable[[Message], _Record]
+        self, connection: Connection, request: Request, within: float, read: Callable[[Message], Record]
     ) -> None:
         self._connection = connection
         self._request = request
@@ -284,10 +280,10 @@ class Records(Generic[_Record]):
             self._connection.unsubscribe(self._subscription[0])
             self._subscription = None
 
-    def __aiter__(self) -> AsyncIterator[_Record]:
+    def __aiter__(self) -> AsyncIterator[Record]:
         return self._read_subscribed() if self._subscription is None else self._read_on(self._subscription[1])
 
-    async def _read_subscribed(self) -> AsyncIterator[_Record]:
+    async def _read_subscribed(self) -> AsyncIterator[Record]:
         seq, channel = await self._connection.subscribe(self._request, self._within)
         try:
             async for record in self._read_on(channel):
@@ -295,7 +291,7 @@ class Records(Generic[_Record]):
         finally:
             self._connection.unsubscribe(seq)
 
-    async def _read_on(self, channel: _Channel) -> AsyncIterator[_Record]:
+    async def _read_on(self, channel: _Channel) -> AsyncIterator[Record]:
         while (record := await channel.next()) is not None:
             yield self._read(record)
 

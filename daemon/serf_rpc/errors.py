@@ -8,8 +8,6 @@ SerfRpcError
 └── AuthRequired      the agent wants an auth key, and there is none
 """
 
-from __future__ import annotations
-
 from serf_rpc.values import KeyReport
 
 

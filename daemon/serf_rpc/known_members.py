@@ -9,8 +9,6 @@ agent's log names. Rules:
 - The agent's counters show whether the table can be complete.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable

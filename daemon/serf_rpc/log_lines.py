@@ -1,7 +1,5 @@
 """What the lines of the agent's log tell. They are free text with names of members in it: signs, and never data."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What the wire makes of the agent's bytes: a reply to a command, or a record of a subscription. No I/O, no clock."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TypeAlias
 

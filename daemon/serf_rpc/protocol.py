@@ -15,8 +15,6 @@ Rules:
 Source: Serf's `command/agent/ipc.go`, and the bytes recorded in `tests/fixtures/serf`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Generator, Iterator
 from dataclasses import dataclass
@@ -95,7 +93,7 @@ class Wire:
                 raise OutOfStep("there is no memory to decode what it sent") from None
             self._input.check_length()
 
-    def _read_messages(self) -> Generator[Numbered | None, None, None]:
+    def _read_messages(self) -> Generator[Numbered | None]:
         """Yield the messages in order, and None whenever the next one is not complete."""
         while True:
             self._input.begin_message()

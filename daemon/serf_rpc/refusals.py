@@ -1,7 +1,5 @@
 """Which error a refused command is. No I/O, no clock."""
 
-from __future__ import annotations
-
 from serf_rpc.errors import AuthRefused, AuthRequired, CommandRefused, KeysRefused
 from serf_rpc.messages import Refused
 from serf_rpc.protocol import AUTH_REQUIRED

@@ -1,7 +1,5 @@
 """The 20 commands of the agent's RPC as values. No I/O, no clock."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum

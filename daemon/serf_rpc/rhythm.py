@@ -1,7 +1,5 @@
 """How often the agent is asked. No I/O, no clock."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -5,8 +5,6 @@ not decoded again. The agent encodes the tags of a member in one of several orde
 limit; they stand for one object, so that tables are compared fast.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from serf_rpc.values import Member

@@ -22,8 +22,6 @@ How to drive it: `open`, then `receive` for each piece of data and `timer` whene
 of the three send what `data_to_send` returns. An instance serves one connection.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -5,8 +5,6 @@
 A signal that `TRANSITIONS` does not list for a state raises `OutOfStep`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 from typing import Final

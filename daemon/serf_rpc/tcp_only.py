@@ -6,8 +6,6 @@ One such line may be a lost packet or a busy machine, so only a series counts. A
 ends when its next line is overdue.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Sequence

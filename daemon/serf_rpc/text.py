@@ -4,8 +4,6 @@ The agent's error texts quote names that every member may choose, so they may ho
 terminal and bytes that are not UTF-8.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 MAX_TEXT_BYTES: Final = 500

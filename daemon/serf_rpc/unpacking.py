@@ -12,10 +12,8 @@ stream is cut into objects first, by a pass that makes no Python object, and onl
 - Whatever exceeds a bound, and memory that is not there, raises `OutOfStep`. The stream then has no known position.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
-from typing import Final, TypeAlias, TypeVar, cast
+from typing import Final, TypeAlias, cast
 
 import msgpack
 
@@ -40,9 +38,7 @@ MAX_FEED_BYTES: Final = 65_536
 _NIL: Final = 0xC0
 
 Map: TypeAlias = dict[object, object]
-_Read = TypeVar("_Read")
-
-Partial: TypeAlias = Generator[None, None, _Read]
+type Partial[T] = Generator[None, None, T]
 """Yields whenever it needs more bytes, and returns what it reads."""
 
 
@@ -107,7 +103,7 @@ class Unpacking:
         yield from self._wait_for(self._cutter.skip)
         return self.decode(self._taken(), where)
 
-    def raw_items(self, count: int) -> Generator[bytes | None, None, None]:
+    def raw_items(self, count: int) -> Generator[bytes | None]:
         """Yield the bytes of each of the next objects, and None whenever the next one is not complete."""
         for _ in range(count):
             yield from self._wait_for(self._cutter.skip)
@@ -141,7 +137,7 @@ class Unpacking:
             raise OutOfStep(f"{where} is a map of {length} entries; {max_entries} are the most")
         return length
 
-    def _wait_for(self, read: Callable[[], _Read], misfit: str = "") -> Partial[_Read]:
+    def _wait_for[T](self, read: Callable[[], T], misfit: str = "") -> Partial[T]:
         while True:
             try:
                 return read()

@@ -5,8 +5,6 @@ they came; the properties beside them give text, in which a byte that is not UTF
 (`surrogateescape`). Such text can be given back to every command, and the agent gets the same bytes.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field

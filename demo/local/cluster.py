@@ -17,8 +17,6 @@ Rules:
 - Nothing waits without a deadline. Methods that do not wait are plain functions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -5,8 +5,6 @@ Each takes the node's own environment (environment.py), which says where the nod
 where a function says so. What a person asks for (`become`) has the terminal for as long as they like.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -5,8 +5,6 @@ place. Only this module sets where a node runs. Of the caller's own environment 
 `INHERITED`, so that settings of another daemon do not reach the cluster. Secrets are passed by file name.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds addresses and ports for a cluster on loopback. Each node has its own address, and all have the same ports."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Defines a node of the local cluster, its kind, and the error of commands."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path

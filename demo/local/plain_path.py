@@ -4,8 +4,6 @@ supervisord, HAProxy and Serf split their files and command lines at blanks, com
 path has any of these is reached through a symbolic link with a plain name, below a folder of this user.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

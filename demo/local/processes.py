@@ -6,8 +6,6 @@ that the kernel has given to another process since then is never touched. The ot
 a process has no environment for a moment while it starts a program.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

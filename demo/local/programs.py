@@ -1,7 +1,5 @@
 """Finds the programs that a node runs, and those that control it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -13,8 +13,6 @@
 Each file is written completely or not at all, and only its owner can read it.
 """
 
-from __future__ import annotations
-
 import base64
 import fcntl
 import json

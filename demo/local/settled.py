@@ -3,8 +3,6 @@
 The source is the rosterd of each balancer. A node with a tag against traffic, or of another service, need not serve.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING, Any
 

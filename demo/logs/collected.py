@@ -9,8 +9,6 @@ Rules:
 - If a collector is stopped or replaced, the new one is found, and followed from the last line that was shown.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select

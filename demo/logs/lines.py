@@ -12,8 +12,6 @@ Rules:
   and never opens a file for writing. What a collector of containers has is followed in `logs/collected.py`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass, field, replace
@@ -94,7 +92,7 @@ def parse_collected(raw: str) -> Line | None:
     try:
         values = json.loads(raw)
         node, program = str(values["node"]), str(values["program"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None
     structured = "record" in values
     line = parse_line(node, program, json.dumps(values["record"]) if structured else str(values.get("text", "")))

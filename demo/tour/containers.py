@@ -1,7 +1,5 @@
 """Runs the demo in containers, with the steps that only containers can show."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Gives the steps of the demo the cluster, the load, and the state that HAProxy and rosterd report."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any

@@ -4,8 +4,6 @@ Rules: everything is drawn from the event loop, no thread of rich's own; without
 that a log file reads well; NO_COLOR is rich's to obey; where the output cannot show a bar or a tick, ASCII does.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from dataclasses import dataclass, field

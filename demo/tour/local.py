@@ -1,7 +1,5 @@
 """Runs the demo in local processes."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import TYPE_CHECKING
 

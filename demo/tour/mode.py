@@ -1,7 +1,5 @@
 """Chooses whether the demo runs in containers or in local processes. Only `find_engine` has effects."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

@@ -1,7 +1,5 @@
 """Reads the demo's options from the environment."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Formats the result of each step, as a table and as JSON."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 

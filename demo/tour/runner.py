@@ -5,8 +5,6 @@ Whatever happens (a failed step, Ctrl-C, SIGTERM, a closed terminal), the cluste
 and killed where that takes too long or a second signal comes; DEMO_STAY=1 leaves it up after a complete run only.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -3,8 +3,6 @@
 `demo/local.py` implements it with processes, and `demo/containers.py` with containers.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 

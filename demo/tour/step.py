@@ -1,7 +1,5 @@
 """Runs a step of the demo."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypeAlias

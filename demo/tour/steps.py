@@ -5,8 +5,6 @@ Rules: a step returns the seconds from its change to the moment when traffic had
 the requests themselves wherever these show it. The load runs on during a step, and each of its requests counts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING
 

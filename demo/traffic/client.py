@@ -1,7 +1,5 @@
 """Sends single requests outside the load: a GET with aiohttp, each on its own connection."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 
@@ -31,6 +29,6 @@ async def get_object(address: str, port: int, path: str, timeout_s: float) -> di
     """Return an answer that is a JSON object, such as rosterd's status; an empty one if there is no such answer."""
     try:
         found = json.loads((await get(address, port, path, timeout_s)).body)
-    except (NoAnswerError, ValueError):
+    except NoAnswerError, ValueError:
         return {}
     return found if isinstance(found, dict) else {}

@@ -4,8 +4,6 @@
 shows how often HAProxy has reloaded. Parsing is pure; `ask` opens one connection for each question.
 """
 
-from __future__ import annotations
-
 import asyncio
 import csv
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 A client library would hide failures from the load: it sends again on a connection that has broken.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 

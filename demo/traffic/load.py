@@ -13,8 +13,6 @@ Rules:
 Times are seconds of the event loop's clock, the monotonic one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections import deque

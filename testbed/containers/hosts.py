@@ -3,8 +3,6 @@
 `testbed.containers.lab` puts several on one network.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -12,8 +12,6 @@ The network leads nowhere else. The hosts share the machine's kernel, and its fi
 /var/lib/rosterctl.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

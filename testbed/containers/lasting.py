@@ -1,7 +1,5 @@
 """Connections that have to outlast a change of the balancer: a slow response, a WebSocket, and a kept connection."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

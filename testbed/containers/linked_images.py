@@ -4,8 +4,6 @@ It knows the layout of the storage driver overlay2, which has not changed since 
 layer's files, so two can share them. The machine's engine has to keep those images meanwhile.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

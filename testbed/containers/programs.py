@@ -1,7 +1,5 @@
 """Other versions of Docker's programs than the machine's. Each is downloaded once, into `.programs/`."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

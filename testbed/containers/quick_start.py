@@ -1,7 +1,5 @@
 """The quick start in a folder of its own, with applications to put behind it, and traffic."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shlex

@@ -1,7 +1,5 @@
 """The images and the rosterctl of a release, from the git history."""
 
-from __future__ import annotations
-
 import shutil
 from functools import cache
 

@@ -1,7 +1,5 @@
 """The images of the present tree, built only if needed: even a cached build takes as long as a test."""
 
-from __future__ import annotations
-
 import hashlib
 import time
 

@@ -1,7 +1,5 @@
 """A machine of a lab with `rosterctl`, which reaches the other hosts over real ssh."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

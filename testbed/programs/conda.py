@@ -1,7 +1,5 @@
 """Installs single programs of conda-forge in `.programs/`, with a conda client from its lock file."""
 
-from __future__ import annotations
-
 import os
 import sys
 import tempfile

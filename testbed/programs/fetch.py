@@ -12,8 +12,6 @@ Exit codes: 0 if the path is printed, 1 if the version is not available (standar
 2 if there is no such version.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil
@@ -78,7 +76,7 @@ def version_of(program: Program, path: Path) -> str:
     """Return the version of the program at a path, or an empty text if it does not run."""
     try:
         output = subprocess.run([path, "-v"], capture_output=True, text=True, timeout=_ASK_S, check=False).stdout
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     if program.name == "haproxy":
         return haproxy_branch(output)

@@ -6,8 +6,6 @@ usual. Only the age of a release's index is ignored, because a mirror may be out
 a directory beside the program, which is changed to use them and their loader.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

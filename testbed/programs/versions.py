@@ -1,7 +1,5 @@
 """The versions of HAProxy and Serf in the matrix, and their sources."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final

@@ -62,7 +62,7 @@ def is_under_load(session: int) -> bool:
 def _command(pid: int) -> bytes:
     try:
         return Path(f"/proc/{pid}/cmdline").read_bytes()
-    except (FileNotFoundError, ProcessLookupError):  # the process has ended meanwhile
+    except FileNotFoundError, ProcessLookupError:  # the process has ended meanwhile
         return b""
 
 

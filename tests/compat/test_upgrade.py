@@ -3,7 +3,6 @@
 import json
 import re
 import subprocess
-import sys
 import urllib.request
 
 import pytest
@@ -11,11 +10,10 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from rosterd import __version__
 from testbed.balancer import ADMIN_PORT, PROGRAM
-from tests.compat.releases import IN_ORDER, LAST, PRESENT, RUNTIME_PORT, V0_1, V0_2, ShippedBalancer, sparing
+from tests.compat.releases import IN_ORDER, LAST, PRESENT, RUNTIME_PORT, V0_1, ShippedBalancer, sparing
 from tests.support.certificate import Certificate
 
-# With Debian 12's Python, the third release refuses every certificate.
-WITHOUT_HTTPS = {V0_1, V0_2} if sys.version_info < (3, 11, 5) else {V0_1}
+WITHOUT_HTTPS = {V0_1}
 
 
 def paths(value, path=""):

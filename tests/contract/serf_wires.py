@@ -1,15 +1,11 @@
 """The two agents of the contract tests, with one interface: a real one, and the fake that must behave like it."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from functools import partial
-from typing import TYPE_CHECKING, Protocol, TypeVar
-
-from typing import override
+from typing import TYPE_CHECKING, Protocol, override
 
 from rosterd.serf.state_change import QUERY
 from rosterd.serf.subscription import SerfListener
@@ -25,8 +21,6 @@ if TYPE_CHECKING:
 
     from rosterd.errors import SerfError
     from rosterd.model import MemberRecord, Snapshot
-
-Seen = TypeVar("Seen")
 
 
 class Handler(Enum):
@@ -260,7 +254,7 @@ class RecordingListener(SerfListener):
         row = self.record(name)
         return "absent" if row is None else row.status.decode()
 
-    async def until(self, seen: Callable[[], Seen | None], within: float) -> Seen:
+    async def until[Seen](self, seen: Callable[[], Seen | None], within: float) -> Seen:
         """Wait until `seen` returns a true value, and return it; TimeoutError after `within` seconds."""
         async with asyncio.timeout(within):
             while not (what := seen()):

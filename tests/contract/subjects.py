@@ -1,7 +1,5 @@
 """The kinds of HAProxy in the contract tests: fakes of some versions, a simulated one, and a real one."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """HAProxy changes its certificates at run time, and the daemon reads its answers correctly."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """The simulation's Serf forgets members as real agents do. Both have short timeouts here."""
 
-from __future__ import annotations
-
 import json
 import random
 import time

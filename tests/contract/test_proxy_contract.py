@@ -1,7 +1,5 @@
 """HAProxy's behaviour on which rosterd relies: the same tests run on the fakes and on a real HAProxy."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A real HAProxy accepts the rendered configurations, also with each template of docs/reference/templates.md."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """HAProxy's behaviour on which rosterd relies when it changes servers at run time, on fakes and on a real HAProxy."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import csv

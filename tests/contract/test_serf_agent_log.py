@@ -1,7 +1,5 @@
 """Our calls leave no error in the log of a real agent."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The agent's behaviour on which rosterd relies: the same tests run on a real agent and on the fake."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import asynccontextmanager

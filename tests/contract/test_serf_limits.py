@@ -1,7 +1,5 @@
 """The sizes that rosterd counts, against a real agent. Serf applies its limits after encoding."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """An agent with wrong, missing, too many or very large replies: the client reports the error and connects again."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

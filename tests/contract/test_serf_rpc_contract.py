@@ -1,7 +1,5 @@
 """The Serf client's behaviour for each command, on a real agent and, for the commands that it has, on the fake."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from contextlib import AsyncExitStack, nullcontext

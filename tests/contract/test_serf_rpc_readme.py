@@ -1,7 +1,5 @@
 """The examples in the README of the Serf client run on a real agent."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

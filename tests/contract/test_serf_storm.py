@@ -1,7 +1,5 @@
 """Very many lines in the agent's log wake the client rarely, and hide no change of a member."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import selectors

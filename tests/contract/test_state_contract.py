@@ -1,7 +1,5 @@
 """Setting the state of a node: the same tests run on real agents with the shipped handler, and on the fake."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """Starts the demo's cluster service by service. Among the tests, each service is first, second and last once."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ If no engine answers, one is started (which needs root and `dockerd`) and ended 
 once. On a machine without an engine and without these programs, the tests are skipped; CI has them.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A real CA in a lab, and a site that gets its certificate."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

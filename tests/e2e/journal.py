@@ -1,7 +1,5 @@
 """A site that keeps its data in a volume, and has each release take a snapshot of it."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

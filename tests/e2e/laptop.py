@@ -1,7 +1,5 @@
 """A laptop in a lab, with checkouts of the projects in `projects/`."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """A project whose Postgres is renamed, with a count of the rows that it has committed."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -6,8 +6,6 @@ def test_app_is_served(lab, web):
     until_served(lab, web, 1, "blog")
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Mapping

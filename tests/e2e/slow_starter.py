@@ -1,7 +1,5 @@
 """An app that needs a while to accept connections, and then to serve. Its version `broken` fails /cart."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 APP = """

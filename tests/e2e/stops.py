@@ -4,8 +4,6 @@ Docker signals the application before it tells anyone else. uvicorn then closes 
 not read yet. HAProxy repeats a read, but no write, which might have begun. A deploy drains first, and may lose nothing.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 

@@ -1,7 +1,5 @@
 """A laptop with the guide's shop, two hosts, and the requests of their visitors."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from testbed.containers.hosts import Host

@@ -1,7 +1,5 @@
 """A terminal for a command on a lab's host, with someone who answers its questions."""
 
-from __future__ import annotations
-
 import os
 import select
 import threading

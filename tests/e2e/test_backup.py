@@ -1,7 +1,5 @@
 """The commands of docs/setups/sidecars.md, on hosts of their own, with a certificate from a real CA."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

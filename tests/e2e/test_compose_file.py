@@ -1,7 +1,5 @@
 """The Compose file with sidecars of docs/setups/sidecars.md, and the files that were released for that set-up."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """The cluster in containers under load: scaled, stopped, killed, restarted, paused, and started in any order."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shlex
@@ -248,7 +246,7 @@ async def pid_of(cluster: ContainerCluster, container: Container, program: str) 
     configuration = "/opt/rosterd/haproxy/node/supervisord.conf"
     try:
         return int(await cluster.run_in(container, "supervisorctl", "-c", configuration, "pid", program))
-    except (EngineError, ValueError):  # supervisorctl fails between the end of a program and its restart
+    except EngineError, ValueError:  # supervisorctl fails between the end of a program and its restart
         return 0
 
 

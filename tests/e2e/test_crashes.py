@@ -1,7 +1,5 @@
 """Containers and programs that crash on a real engine, also on a full disk."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

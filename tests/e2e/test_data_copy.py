@@ -1,7 +1,5 @@
 """The copy of `deploy --copy-data` on a real engine, which stands for both hosts. It needs no lab."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The README's first command, on a machine with a container engine."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Deploys on one host: Docker's HEALTHCHECK, migrations, snapshots, an app behind nginx, and the script."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """What a new host or a new project meets: a taken port, an ssh user without rights, few networks, an empty volume."""
 
-from __future__ import annotations
-
 import json
 import shlex
 

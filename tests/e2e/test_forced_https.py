@@ -1,7 +1,5 @@
 """Django with `SECURE_SSL_REDIRECT` behind a balancer with a certificate, as in docs/guide/https.md."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Containers on several hosts, with rosterctl and with the commands of docs/setups/scripts.md."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

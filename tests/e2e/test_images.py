@@ -1,7 +1,5 @@
 """The images without the demo: another web app on the node image, and other versions of Docker Compose."""
 
-from __future__ import annotations
-
 import shlex
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Labels on a real engine: their defaults, what is ignored and reported, HEALTHCHECK, further sites, and names."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -3,8 +3,6 @@
 tests/compat/freeze.py has recorded both. test_upgrade.py has today's rosterctl with the lock of a release.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import subprocess

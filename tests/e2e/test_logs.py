@@ -1,7 +1,5 @@
 """The log collector: no line is lost while it does not run, and each line keeps its structure."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

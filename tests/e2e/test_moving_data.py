@@ -1,7 +1,5 @@
 """The recipes of docs/guide/data.md as they are printed, on two hosts, while clients read and write."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import contextmanager
 from itertools import groupby

@@ -3,8 +3,6 @@
 It builds on the machine's engine, whose cache has Debian's packages. All that comes from the wheel is built anew.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

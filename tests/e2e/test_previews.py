@@ -1,7 +1,5 @@
 """A preview beside production, with Postgres: no write reaches the other project, and `down` deletes only its own."""
 
-from __future__ import annotations
-
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field

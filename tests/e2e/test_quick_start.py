@@ -1,7 +1,5 @@
 """The README's steps on one host: an app, more sites, settings, HTTPS and deploys. test_hosts.py adds hosts."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

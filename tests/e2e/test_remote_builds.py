@@ -1,7 +1,5 @@
 """Builds on a host, from a laptop without an engine, beside a colleague who builds locally."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

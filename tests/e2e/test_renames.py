@@ -3,8 +3,6 @@
 `test_rosterctl.py` has the case that CI runs.
 """
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """What an ordinary rented host brings: IPv6, a firewall that is reloaded, a VPN, and Docker's default log."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -3,8 +3,6 @@
 The host has the machine's own Docker, which is 20.10 on Debian 12.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The projects of docs/guide/deploys.md, from a laptop to bare hosts, over ssh and WireGuard."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

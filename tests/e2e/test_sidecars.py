@@ -1,7 +1,5 @@
 """The Compose set-up with sidecars on a host of its own: the gossip key changes, and a resolver does not answer."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

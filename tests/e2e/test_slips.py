@@ -1,7 +1,5 @@
 """Common slips on a real host: rosterctl names the cause, and does not end with a bare "done"."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.containers.hosts import Host

@@ -1,7 +1,5 @@
 """Snapshots of a real SQLite database whose file is mounted alone."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

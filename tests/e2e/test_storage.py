@@ -1,7 +1,5 @@
 """Who owns new storage, and how stored files get into it. `test_deploy.py` has the usual case."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

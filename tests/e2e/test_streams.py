@@ -1,7 +1,5 @@
 """A closed stream is not a finished one: interruptions, sshd's timeouts and a bursty link, over real ssh."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

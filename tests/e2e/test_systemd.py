@@ -1,7 +1,5 @@
 """systemd as the first process of a container: the Debian packages work there as on a machine."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 import time

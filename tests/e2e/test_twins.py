@@ -1,7 +1,5 @@
 """Hosts that boot with another address, copies of their disks, and hosts that return after they were replaced."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """The recipe for a second Docker host in docs/setups/swarm.md, with its own files and commands, on two engines."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

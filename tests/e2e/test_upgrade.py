@@ -3,8 +3,6 @@
 The last release also works beside this one.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A site that stores files in /uploads, on a host of a lab."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from testbed.containers.hosts import Host

@@ -1,7 +1,5 @@
 """Requests to a cluster in containers, and the answers of its balancers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Clusters of several checkouts on one machine, also with unusual paths, and disks that cannot be written."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

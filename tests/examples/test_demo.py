@@ -1,7 +1,5 @@
 """The demo as a real process: interruptions, errors and remains of an earlier demo."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -4,8 +4,6 @@ The commands run in a copy of the project, so that no other program uses its `.r
 lists the pages, and the commands that cannot be run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -4,8 +4,6 @@ The settings are those of the examples; only the binds differ, since each test h
 ports that need no root.
 """
 
-from __future__ import annotations
-
 import csv
 import http.client
 import socket
@@ -252,7 +250,7 @@ def _shown(balancer: Balancer, certificate: Certificate) -> bool:
     """True if the balancer has this certificate."""
     try:
         https(balancer, certificate)
-    except (ssl.SSLError, OSError):
+    except ssl.SSLError, OSError:
         return False
     return True
 

@@ -4,8 +4,6 @@ The page's own file gets the edits of the page. Three typical files in `tests/fi
 edits by program.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """docs/setups/by-hand.md: a web node with the agent's files of the page is a member, and can be drained."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

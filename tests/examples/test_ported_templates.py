@@ -1,7 +1,5 @@
 """The examples that have a template, under load: failed requests, reloads, and drift between file and HAProxy."""
 
-from __future__ import annotations
-
 import http.client
 import itertools
 import re

@@ -3,8 +3,6 @@
 The tests check the responses that clients get, and the number of reloads.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 from collections.abc import Callable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """A balancer with automatic certificates from a test CA."""
 
-from __future__ import annotations
-
 import http.client
 import socket
 from collections.abc import Callable

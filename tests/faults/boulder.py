@@ -4,8 +4,6 @@ It gives an account's open order out again, reuses valid authorizations, validat
 challenge with 409, has the rate limits, and gives renewal information.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import threading

@@ -1,7 +1,5 @@
 """An authoritative name server for example.org on an island: Knot, which takes updates by RFC 2136."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import tempfile

@@ -8,8 +8,6 @@ Daemons reach it through a relay, which notes their requests and can answer in i
 address, whose port 80 passes each connection to the next balancer. The daemons use the CA's name server too.
 """
 
-from __future__ import annotations
-
 import http.client
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Random moments for faults, the same in each run; FAULT_SEED selects others. A failure shows the seed."""
 
-from __future__ import annotations
-
 import os
 import random
 import sys

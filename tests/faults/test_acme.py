@@ -1,7 +1,5 @@
 """Automatic certificates from a real CA, pebble, which fails in the ways that a public one does."""
 
-from __future__ import annotations
-
 import json
 import signal
 import stat

@@ -1,7 +1,5 @@
 """Wildcards by DNS challenges, from pebble and a real authoritative server."""
 
-from __future__ import annotations
-
 import json
 import signal
 import sys

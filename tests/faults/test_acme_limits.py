@@ -1,7 +1,5 @@
 """Automatic certificates from a CA that behaves as Let's Encrypt does, and in the ways that others fail."""
 
-from __future__ import annotations
-
 import json
 import threading
 import time

@@ -1,7 +1,5 @@
 """The balancer's agent fails, or its connection to the daemon: servers stay, and the daemon recovers by itself."""
 
-from __future__ import annotations
-
 import base64
 import os
 import signal

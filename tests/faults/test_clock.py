@@ -1,7 +1,5 @@
 """Steps of the wall clock by an hour change nothing, since the daemon measures time with the monotonic clock."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from pathlib import Path
 

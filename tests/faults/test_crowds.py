@@ -1,7 +1,5 @@
 """Many nodes crash, leave or return at once."""
 
-from __future__ import annotations
-
 import os
 import time
 from concurrent.futures import ThreadPoolExecutor

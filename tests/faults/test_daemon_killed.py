@@ -1,7 +1,5 @@
 """The daemon is killed at random moments while members and template change: no change is left incomplete."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

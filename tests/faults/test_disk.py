@@ -1,7 +1,5 @@
 """A disk that is full or read-only, and missing files: servers are still changed over the runtime socket."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

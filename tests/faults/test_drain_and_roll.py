@@ -1,7 +1,5 @@
 """`drain --wait`, `ready --wait` and `roll` keep their promises beside reloads, lost balancers and each other."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

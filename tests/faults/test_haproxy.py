@@ -3,8 +3,6 @@
 While no HAProxy listens no client can be served; it must soon serve again, with all servers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """A stopped reader of the output of HAProxy or of the agent, which the commands of the shipped files start."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

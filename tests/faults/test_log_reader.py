@@ -1,7 +1,5 @@
 """The daemon works and ends as usual while the reader of its log is stopped."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Failures of the balancer's network, or only of gossip: no server is removed."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack

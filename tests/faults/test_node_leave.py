@@ -1,7 +1,5 @@
 """`rosterd-node` releases a node only when every balancer knows that it is idle."""
 
-from __future__ import annotations
-
 import http.client
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

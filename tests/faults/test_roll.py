@@ -1,7 +1,5 @@
 """`rosterd roll` over ten nodes behind two balancers under load. Each test prints the command's report."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """An autoscaler ends most machines without a leave, and strangers get their addresses."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 
 from testbed.balancer import Balancer

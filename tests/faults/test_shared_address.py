@@ -3,8 +3,6 @@
 Each daemon has a cluster of its own with one web node, since only the address is tested.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import signal

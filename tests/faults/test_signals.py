@@ -1,7 +1,5 @@
 """Signals to the daemon at any moment, once and twice: it ends in order and in time, and HAProxy is not changed."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

@@ -3,8 +3,6 @@
 docs/project/soak.md has long runs.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """supervisord stops HAProxy without a kill, however long `hard-stop-after` is."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """Nodes that flap, that seem to fail, that share an address, or that return under another name."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

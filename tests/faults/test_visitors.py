@@ -1,7 +1,5 @@
 """Clients of the admin interface that send nothing do not disturb traffic or other clients."""
 
-from __future__ import annotations
-
 import http.client
 import socket
 from collections.abc import Iterator
@@ -40,7 +38,7 @@ def readiness(balancer: Balancer, query: str = "") -> int:
     try:
         connection.request("GET", f"/readyz{query}")
         return connection.getresponse().status
-    except (ConnectionError, http.client.BadStatusLine):
+    except ConnectionError, http.client.BadStatusLine:
         return 0
     finally:
         connection.close()

@@ -3,8 +3,6 @@
 An input that fails is written to the working directory; run it again with `python -m tests.fuzz TARGET FILE`.
 """
 
-from __future__ import annotations
-
 import sys
 
 import atheris

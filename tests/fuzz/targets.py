@@ -8,8 +8,6 @@
 - `member`: a member from gossip, parsed and decided on.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from ipaddress import ip_address

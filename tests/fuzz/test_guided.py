@@ -1,7 +1,5 @@
 """Every target is fuzzed with a fixed number of inputs: no unexpected exception, no hang, and limited memory."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -5,8 +5,6 @@ HAProxy that gets them over its socket has the same servers. Batches are made fr
 `FUZZ_SEED` selects others, and a failure names the batch.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

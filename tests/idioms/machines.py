@@ -63,7 +63,7 @@ class Machine(Application):
     async def _read_path(self, reader):
         try:
             return await super()._read_path(reader)
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             self.silent_connections += 1
             raise
 

@@ -1,7 +1,5 @@
 """All tests of the whole daemon share a clean environment, in which its processes start quickly."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The daemon reads the addresses of its machine from the kernel."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import resource

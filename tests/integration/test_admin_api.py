@@ -1,7 +1,5 @@
 """The answers of a running daemon match the description of its API at every stage of its life."""
 
-from __future__ import annotations
-
 import json
 import urllib.error
 import urllib.request

@@ -1,7 +1,5 @@
 """The configuration file stays complete although its writer is killed again and again."""
 
-from __future__ import annotations
-
 import os
 import random
 import signal

@@ -1,7 +1,5 @@
 """Web nodes join, leave and change their tags: the whole daemon with a real Serf and a real HAProxy."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

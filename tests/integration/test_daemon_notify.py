@@ -1,7 +1,5 @@
 """A running daemon notifies its service manager of its state."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import time

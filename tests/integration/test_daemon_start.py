@@ -1,7 +1,5 @@
 """Errors that prevent the daemon's start, with their messages and exit codes, and problems that do not prevent it."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import socket

@@ -1,7 +1,5 @@
 """The events of one change have the same trace in the log, over HTTP and in the stream, on a real cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Which requests count for a degraded service, on a real HAProxy. The test takes the samples, so it waits for none."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

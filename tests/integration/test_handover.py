@@ -1,7 +1,5 @@
 """haproxy.sh with real HAProxy: its graceful stop, and its start with the sockets that another one offers."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -4,8 +4,6 @@ These tests need root, because only root can start a program as another user. An
 rosterd, which the files name; the tests use the group haproxy and the user `nobody` instead.
 """
 
-from __future__ import annotations
-
 import grp
 import os
 import pwd

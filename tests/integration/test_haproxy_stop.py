@@ -1,7 +1,5 @@
 """A graceful stop of HAProxy beside a running daemon: HAProxy finishes its requests, and is not reloaded."""
 
-from __future__ import annotations
-
 import http.client
 import os
 import signal

@@ -1,7 +1,5 @@
 """The daemon reads a host's list over TLS. tests/e2e/test_hosts.py has the host's side."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

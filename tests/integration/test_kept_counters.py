@@ -1,7 +1,5 @@
 """HAProxy's counters over reloads, with a real HAProxy: 3.0 and newer keep them, older ones reject the setting."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

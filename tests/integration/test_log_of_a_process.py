@@ -1,7 +1,5 @@
 """The format of log lines, in a process of its own, since logging is configured for a whole process."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The small programs of a node, each as a real process."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

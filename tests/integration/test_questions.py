@@ -1,7 +1,5 @@
 """The questions of `rosterd init` in a real terminal."""
 
-from __future__ import annotations
-
 import sys
 
 from tests.support.terminal import Terminal

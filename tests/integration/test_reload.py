@@ -1,7 +1,5 @@
 """Installation of configurations into a real HAProxy, which serves all the time: checks, reloads and restores."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -556,7 +554,7 @@ def is_stopped(pid: int) -> bool:
     """True if a process exists and is stopped."""
     try:
         return ") T " in (Path("/proc") / str(pid) / "stat").read_text(encoding="utf-8")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
 
 

@@ -1,7 +1,5 @@
 """The runtime API over TCP: commands of an operator reach a real HAProxy, requests of a web page do not."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import time

@@ -1,7 +1,5 @@
 """The systemd units of an installation, and the settings of its Serf agent."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

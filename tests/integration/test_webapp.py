@@ -1,7 +1,5 @@
 """The web app as a real process: signals, invalid settings and a port in use."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """Checks if this host can boot machines: `python -m tests.machines`. Exit codes: 0 it can, 1 it cannot."""
 
-from __future__ import annotations
-
 import sys
 
 from tests.machines.host import obstacle

@@ -1,7 +1,5 @@
 """An autoscaler's image with cloud-init, which reads only a seed on its own disk."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.machines.cluster import Cluster

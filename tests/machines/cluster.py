@@ -1,7 +1,5 @@
 """Bare machines on one network, the packages for them, and the clients of their balancer."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """The packages under test, and a cluster that was made with two commands."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass

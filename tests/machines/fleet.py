@@ -1,7 +1,5 @@
 """Machines with sshd, and a control machine that has Debian's Ansible, examples/ansible and the packages."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

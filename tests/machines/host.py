@@ -1,7 +1,5 @@
 """The requirements for booting machines. They are tried, since a container may look like a host with all privileges."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import tempfile

@@ -5,8 +5,6 @@ inside by `nsenter`. A command that needs a mirror of Debian has the network of 
 have the machine's own, because systemd starts them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -3,8 +3,6 @@
 `python -m tests.machines.prepared` makes both. It sends no requests, so it can run beside other work.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

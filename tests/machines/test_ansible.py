@@ -1,7 +1,5 @@
 """examples/ansible with real Ansible over ssh, on two balancers whose own HAProxy serves at first."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

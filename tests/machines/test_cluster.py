@@ -1,7 +1,5 @@
 """docs/setups/debian.md on whole machines: a cluster under stops, upgrades and crashes."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

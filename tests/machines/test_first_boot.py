@@ -1,7 +1,5 @@
 """Machines that join at their first boot: from a unit of their own, and by cloud-init."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 
 import pytest

@@ -1,7 +1,5 @@
 """A machine with `--exact-name`, under load: a manual state, a power cut, a clone and a new address."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """docs/setups/from-haproxy.md on a booted balancer: its finished template, and the way back."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Four nginx processes on neighbouring ports of one machine, under load."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 

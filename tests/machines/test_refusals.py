@@ -1,7 +1,5 @@
 """A command that cannot succeed prints the reason, and does not change the machine."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -3,8 +3,6 @@
 Needs the git history.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`rosterd init --swap` beside a HAProxy that serves: each way in which it fails, and then its success."""
 
-from __future__ import annotations
-
 import json
 
 from tests.machines.cluster import WEB_PORT, Cluster, answers, outage, traffic, until

@@ -1,7 +1,5 @@
 """docs/setups/debian.md on booted machines: the commands of each task succeed, and their duration is printed."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A real Prometheus follows the fleet, with the manual's recipe."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import urllib.request

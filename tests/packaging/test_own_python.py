@@ -25,7 +25,8 @@ def python(tmp_path_factory):
 
 
 def test_it_can_be_moved_and_trusts_the_systems_authorities(python):
-    code = "import ctypes, decimal, pyexpat, sqlite3, ssl, sys; print(sys.version, ssl.create_default_context().get_ca_certs())"
+    code = "import ctypes, decimal, pyexpat, sqlite3, ssl, sys\n"
+    code += "print(sys.version, ssl.create_default_context().get_ca_certs())"
     output = subprocess.check_output([python, "-I", "-c", code], env={}, text=True)
     assert output.startswith(f"{PYTHON}.")
     assert "ISRG Root X1" in output

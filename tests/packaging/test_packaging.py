@@ -1,7 +1,5 @@
 """The wheel and the source distribution: their files, and their installation into an empty environment."""
 
-from __future__ import annotations
-
 import email
 import os
 import re

@@ -3,8 +3,6 @@
 The script comes from a Python package that is locked with its hash.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """One Chromium for all tests of the page, and pages with given data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The events of deploys, as a daemon logs them for `rosterd-deploy`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Self
 

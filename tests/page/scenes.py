@@ -1,7 +1,5 @@
 """Statuses and events for the stage, in the daemon's own format."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

@@ -3,8 +3,6 @@
 The page and its routes are the daemon's own, and only the data are the test's. Events are sent to all listeners.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

@@ -1,7 +1,5 @@
 """The page of a running balancer: real agents, a real HAProxy, a real browser."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from pathlib import Path

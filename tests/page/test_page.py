@@ -1,7 +1,5 @@
 """The page's content, updates and accessibility, in a real browser with given data."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable

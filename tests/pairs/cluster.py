@@ -1,7 +1,5 @@
 """A real balancer and five nodes, whose applications record where requests really went."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shlex

@@ -3,8 +3,6 @@
 To add a setting, add a row to `FEATURES`. Each feature has a node of its own, so that any two can be combined.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import signal

@@ -1,7 +1,5 @@
 """Faults of applications and of the daemon that need a story of their own."""
 
-from __future__ import annotations
-
 import signal
 
 from rosterd.model.running import WAIT_SERVER

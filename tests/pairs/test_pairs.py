@@ -3,8 +3,6 @@
 `PAIRS` is the number of cases to run, or `all` for all pairs, or `every` for every combination. `SEED` chooses them.
 """
 
-from __future__ import annotations
-
 import os
 from math import sqrt
 

@@ -1,7 +1,5 @@
 """A node and a balancer that have forgotten each other find each other again."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """Drains in an adopted haproxy.cfg: stock agents, old `server` lines, and the file's own cookie."""
 
-from __future__ import annotations
-
 import http.client
 import subprocess
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Servers whose own agent sets weight and state (`agent-check`), with a real HAProxy and a real agent on TCP."""
 
-from __future__ import annotations
-
 import csv
 import socketserver
 import threading

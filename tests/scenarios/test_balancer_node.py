@@ -1,7 +1,5 @@
 """A balancer node under its real supervisord, with a web node: programs are restarted, and stopped in order."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

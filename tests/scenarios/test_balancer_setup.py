@@ -1,7 +1,5 @@
 """`rosterd init` that fails or is killed at any step, with a fake service manager and a fake `rosterd-node`."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Servers that join at once: the daemon makes their first checks, unless the template has a check of its own."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import threading

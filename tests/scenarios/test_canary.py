@@ -1,7 +1,5 @@
 """A service and its canary on a real balancer: every verdict covers both."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from urllib.request import urlopen

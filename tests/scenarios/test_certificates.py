@@ -1,7 +1,5 @@
 """HAProxy serves the certificates of the folder while files change and clients connect all the time."""
 
-from __future__ import annotations
-
 import http.client
 import os
 import signal

@@ -10,8 +10,6 @@ Gossip needs ten seconds to detect a crash, so there is only one, and each test 
 `doubtful` serves only `dead` and `mute`: all of its members fail at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Valid and invalid edits of template and settings while daemon and HAProxy run."""
 
-from __future__ import annotations
-
 import signal
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Agent, HAProxy or the daemon stops, hangs or is killed: servers stay, and the daemon recovers by itself."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import signal

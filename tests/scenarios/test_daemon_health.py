@@ -1,7 +1,5 @@
 """The whole daemon: the health of servers is kept over reloads, and outages are reported."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 

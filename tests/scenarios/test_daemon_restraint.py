@@ -1,7 +1,5 @@
 """The daemon removes no server without information, makes no endless reloads, and uses no processor time in vain."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import time

@@ -1,7 +1,5 @@
 """Servers change at run time: no request is lost, manual states stay, and refused commands lead to a reload."""
 
-from __future__ import annotations
-
 import http.client
 import os
 import signal
@@ -532,7 +530,7 @@ class Request(threading.Thread):
         try:
             self._connection.request(self._method, self._path)
             self.status = self._connection.getresponse().status
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             self.status = 0
         finally:
             self._connection.close()

@@ -1,7 +1,5 @@
 """Traffic figures in the status of a running daemon, with a real HAProxy that may hang."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

@@ -1,7 +1,5 @@
 """A version that passes its health check and fails requests is reported, although nobody was watching."""
 
-from __future__ import annotations
-
 import urllib.request
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """rosterctl's connection to a real `rosterd deploy-step`, with web nodes in the place of containers."""
 
-from __future__ import annotations
-
 from rosterd.releases.script import engines_in
 from rosterd_ctl.remote.deploys import Deploys
 from rosterd_ctl.remote.hosts import Host

@@ -1,7 +1,5 @@
 """`rosterd drain`, `maint`, `ready` and `roll` with real agents, the shipped handler, two balancers and traffic."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Files that common tools write in place, while the daemon runs and clients send requests."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import threading

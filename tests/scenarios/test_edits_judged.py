@@ -1,7 +1,5 @@
 """Edits with mistakes that HAProxy does not find, or that only some members show: the daemon rejects them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 

@@ -1,7 +1,5 @@
 """`rosterd events` beside a real daemon: past and new events, also over a restart of the daemon."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

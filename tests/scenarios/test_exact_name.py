@@ -1,7 +1,5 @@
 """The names of `rosterd-node join` with real agents, where two machines want one name. tests/machines has the boots."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -3,8 +3,6 @@
 `make matrix` tests fetching from Debian itself; these tests send no request to other machines.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

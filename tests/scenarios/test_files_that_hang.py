@@ -3,8 +3,6 @@
 None of them blocks the daemon: a web node that joins is served, the admin interface answers, and SIGTERM ends it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """A new server gets its first health check however slow HAProxy is, and is added only once."""
 
-from __future__ import annotations
-
 import time
 from contextlib import ExitStack
 from pathlib import Path

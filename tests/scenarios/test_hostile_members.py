@@ -4,8 +4,6 @@ The agent is a fake one (`testbed/serf_fake.py`), so that there can be more memb
 with real agents on one machine; HAProxy, the daemon and the web servers are real.
 """
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Host names of services change without a reload, on a real balancer under traffic."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

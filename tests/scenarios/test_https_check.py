@@ -1,7 +1,5 @@
 """`check.https`, for an application that redirects plain requests to HTTPS, whether it is ill or not."""
 
-from __future__ import annotations
-
 from tests.support import deploying
 from tests.support.deploying import SHOP, Run, failed, serving, visitors
 

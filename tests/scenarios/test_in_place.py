@@ -1,7 +1,5 @@
 """A site whose workers are replaced, on real balancers. Its server plays the front together with the app behind it."""
 
-from __future__ import annotations
-
 from rosterd.releases.script import engines_in
 from rosterd_ctl.remote.deploys import Deploys
 from rosterd_ctl.remote.hosts import Host

@@ -1,7 +1,5 @@
 """Health over a reload, with a real HAProxy: a server that was down gets no request until its checks pass."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

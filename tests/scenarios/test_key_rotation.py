@@ -1,7 +1,5 @@
 """`rosterd keys` replaces the gossip key of all members, tested with real agents."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,7 +1,5 @@
 """Panic mode of a lone server ends however HAProxy checks it, because the daemon's own check asks the same."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from pathlib import Path
 

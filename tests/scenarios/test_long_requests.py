@@ -1,7 +1,5 @@
 """Long requests over reloads, with a real HAProxy: each service has its own time limit for them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import partial

@@ -1,7 +1,5 @@
 """A server that an operator takes out stays out: over its reboot, over reloads, and over a new balancer."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

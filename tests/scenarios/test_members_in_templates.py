@@ -1,7 +1,5 @@
 """Templates that use tags of members, and the members that are balancers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`rosterd-node` with a real agent, daemon and HAProxy. tests/faults/test_node_leave.py has the slow cases."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

@@ -1,7 +1,5 @@
 """A site that is stopped first, on a real balancer."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import ExitStack
 

@@ -1,7 +1,5 @@
 """A playbook disables a server, reboots its machine, and enables the server before the agent is back."""
 
-from __future__ import annotations
-
 import csv
 from collections.abc import Iterator
 from contextlib import ExitStack, closing

@@ -1,7 +1,5 @@
 """The daemon logs its problems while nobody asks, and every response has all of them."""
 
-from __future__ import annotations
-
 import urllib.request
 from pathlib import Path
 

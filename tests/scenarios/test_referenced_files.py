@@ -77,7 +77,7 @@ class Site(Balancer):
             connection.sock.connect((self.address, TLS_PORT))
             connection.request("GET", "/")
             return connection.getresponse().status == 200
-        except (ssl.SSLError, ConnectionResetError, BrokenPipeError):
+        except ssl.SSLError, ConnectionResetError, BrokenPipeError:
             return False
         finally:
             connection.close()

@@ -1,7 +1,5 @@
 """What a replacement of the balancer's container promises, with processes in place of the containers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

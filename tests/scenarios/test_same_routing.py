@@ -4,8 +4,6 @@ Machines join, leave, drain and fail in a seeded order. After each step, a secon
 file, and both get the same requests. A reload makes any two equal, so backends that need one have their own balancer.
 """
 
-from __future__ import annotations
-
 import http.client
 import random
 from contextlib import ExitStack, closing, contextmanager

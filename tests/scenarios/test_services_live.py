@@ -1,7 +1,5 @@
 """Services that settings add and remove, on a real balancer under traffic: HAProxy 3.4 and newer need no reload."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

@@ -1,7 +1,5 @@
 """The share of each server in the traffic, with a real HAProxy and real requests."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from pathlib import Path

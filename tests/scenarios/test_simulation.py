@@ -1,7 +1,5 @@
 """Chosen incidents in clusters with virtual time; `make simulate` runs random ones, in CI too."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.simulation.laws import GIVEN_UP_S, check_decision, serving

@@ -1,7 +1,5 @@
 """Static servers and sticky clients on a real balancer: who a server is, and where its name leads."""
 
-from __future__ import annotations
-
 import http.client
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A deploy switches all requests at once, and the old version answers the reads that the new one fails."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """TCP services on a real balancer: own ports, changes of servers, and connections that last."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

@@ -1,7 +1,5 @@
 """The shipped template in a real HAProxy, with real servers and clients."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

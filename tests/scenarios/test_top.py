@@ -1,7 +1,5 @@
 """`rosterd top` in a real terminal and in a pipe, with and without a running daemon."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Servers with the health and state of servers of another backend (`track`), with a real HAProxy."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The rehearsal, and the verdict by route, with HAProxy's own counts."""
 
-from __future__ import annotations
-
 import socket
 import time
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """`rosterd-node tag --verify` and `join --allow-no-service`, with a real agent, daemon and HAProxy."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

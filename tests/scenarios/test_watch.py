@@ -1,7 +1,5 @@
 """Real requests decide about a release, with two balancers: `watch`, `ready --watch`, `roll` and `canary_rollback`."""
 
-from __future__ import annotations
-
 import json
 import socketserver
 import sys

@@ -1,7 +1,5 @@
 """A web node under its real supervisord: programs are restarted, and the node stops in order."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

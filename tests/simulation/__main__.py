@@ -11,8 +11,6 @@ A seed always gives the same result for the same code. The script of a seed that
 and printed. Exit codes: 0 all laws hold, 1 one does not.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import math

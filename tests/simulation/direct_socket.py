@@ -1,7 +1,5 @@
 """The connection between a loop and a simulated HAProxy in the same process."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path

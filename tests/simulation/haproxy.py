@@ -4,8 +4,6 @@ It has the commands that the daemon sends, with the answers of version 3.0. As w
 a new server takes a moment, and some first checks are delayed by a whole interval.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass

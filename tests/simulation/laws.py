@@ -1,7 +1,5 @@
 """Rules that must hold in every simulation."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from rosterd.model import Nothing

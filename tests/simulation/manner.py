@@ -1,7 +1,5 @@
 """The settings of the simulated balancers, of which each seed uses one set."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property

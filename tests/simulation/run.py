@@ -1,7 +1,5 @@
 """Runs scripts, and shortens a script that breaks a law."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path

@@ -4,8 +4,6 @@ An incident is a value with everything that it needs, so that a script can be ru
 incident that is no longer possible has no effect.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ As documented, a balancer sends all requests to its own zone. If less than `spil
 each server there keeps the requests that it has at that point, and the other zones get the rest by their weights.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from tests.simulation.world import Node

@@ -1,7 +1,5 @@
 """Limits for the work of the balancers: few commands and log lines after an incident, and none in quiet times."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator, Mapping, MutableMapping, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """A cluster and its balancers, each with a loop of the daemon and a fake HAProxy, on one clock."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -9,7 +7,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import cache, lru_cache
 from pathlib import Path
-from typing import ParamSpec, TypeVar, cast
+from typing import cast
 
 from rosterd.errors import SerfUnreachable
 from rosterd.model import MemberRecord, Nothing, Running, Server, member_of
@@ -23,9 +21,6 @@ from tests.simulation.haproxy import DaemonDied, SimulatedHAProxy
 from tests.simulation.manner import Manner
 from tests.support.haproxy_fake import Mood
 from tests.support.loop import Loop
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 START_S = 1000.0
 SHORTEST_STEP_S = 0.001
@@ -284,7 +279,7 @@ class World:
 class AtOnce(ThreadPoolExecutor):
     """Runs the work of threads in the loop. That is faster, and a seed always has the same result."""
 
-    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         """Run the work. The loop accepts its own kind of future too, which needs no wake-up by another thread."""
         future = asyncio.get_running_loop().create_future()
         future.set_result(fn(*args, **kwargs))

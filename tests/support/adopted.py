@@ -1,7 +1,5 @@
 """A balancer with a small file of an operator's own, for the tests of manual states."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator, Mapping

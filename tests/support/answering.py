@@ -1,7 +1,5 @@
 """Which web nodes answer through a balancer."""
 
-from __future__ import annotations
-
 from demo.traffic.client import NoAnswerError, get
 
 

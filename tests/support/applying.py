@@ -1,7 +1,5 @@
 """A balancer whose settings have a folder of their own, like /etc/rosterd, and an operator's copy of that folder."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

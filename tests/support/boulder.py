@@ -3,8 +3,6 @@
 Source: Boulder's `ratelimits` package, and the figures that Let's Encrypt has published.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 from datetime import UTC, datetime

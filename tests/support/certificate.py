@@ -1,7 +1,5 @@
 """Certificates for tests, made by `openssl`: self-signed by default, so a client that trusts one trusts no other."""
 
-from __future__ import annotations
-
 import ssl
 import subprocess
 from dataclasses import dataclass

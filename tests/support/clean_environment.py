@@ -5,8 +5,6 @@
   tenth of the processor time of a daemon's start. No test that uses this connects to a server with their certificates.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

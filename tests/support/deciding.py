@@ -1,7 +1,5 @@
 """Policy over time for tests: a balancer that receives replies of an agent and decides."""
 
-from __future__ import annotations
-
 from rosterd.members.table import EMPTY, advance
 from rosterd.model import MemberRecord, Server, Status, members_of
 from rosterd.policy import Decision, PolicyInput, decide

@@ -3,8 +3,6 @@
 The balancers, `rosterd deploy-step` and the traffic are real. tests/e2e/test_hosts.py has the script itself.
 """
 
-from __future__ import annotations
-
 import http.client
 import os
 import sys
@@ -154,7 +152,7 @@ def ask(balancer: Balancer, request: str, **headers: str) -> Answer:
         response = connection.getresponse()
         fields = {name.lower(): value for name, value in response.getheaders()}
         return Answer(request, response.status, fields, response.read().decode())
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return Answer(request, 0)
     finally:
         connection.close()

@@ -8,8 +8,6 @@ A command is a line of a code block with the language `sh` (or several, each end
   and so does an entry here that no page shows any more.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

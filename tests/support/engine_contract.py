@@ -1,7 +1,5 @@
 """What a release relies on in an engine. The simulated one and a real one both run these tests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 

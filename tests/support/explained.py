@@ -1,7 +1,5 @@
 """The report of a daemon with one service, for tests of `rosterd explain`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from ipaddress import ip_network

@@ -1,7 +1,5 @@
 """A real balancer and real web servers with a fake Serf agent, whose members change as fast as a test likes."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Iterator

@@ -8,8 +8,6 @@ Python imports `sitecustomize` when it starts. The module in `fixtures/hanging` 
 kernel while it opens a FIFO without a writer, which stands beside the file. This needs no root privileges.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress

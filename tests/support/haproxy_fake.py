@@ -5,8 +5,6 @@ worker with the structure of the file; servers of the backend `nodes` are added,
 pass on the fake and on a real HAProxy, so that tests of other parts can rely on it. `mood` makes it misbehave.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Coroutine, Iterator

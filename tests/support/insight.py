@@ -1,7 +1,5 @@
 """The admin interface without a daemon, with reports that a test makes."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping

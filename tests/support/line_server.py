@@ -11,8 +11,6 @@
 | anything else | itself |
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import sys

@@ -4,8 +4,6 @@ The balancer runs already, and the packages count as installed. So scripts stand
 and the balancer's own `rosterd-node`. tests/machines has those, and ssh.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -5,8 +5,6 @@ are sent back. Every other request gets an empty answer, with the header
 `x-backend-ip`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import sys

@@ -1,7 +1,5 @@
 """The daemon's loop without its process: the real parts beside a fake HAProxy, with a clock that the test sets."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager

@@ -3,8 +3,6 @@
 Timeouts of the test itself follow the same clock. Other processes and `time.monotonic` keep the real time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

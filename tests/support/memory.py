@@ -1,7 +1,5 @@
 """The peak memory of a test, as the kernel counts it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 _SELF = Path("/proc/self")

@@ -1,7 +1,5 @@
 """A DNS server on loopback, and a view of the file system in which programs ask only that one. Needs root."""
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

@@ -3,8 +3,6 @@
 A script stands in for systemd, and starts the agent with the variables of the shipped unit. tests/machines has systemd.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The processes of a balancer's container that a handover acts on: HAProxy under supervisord, and the real steps."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

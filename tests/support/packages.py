@@ -4,8 +4,6 @@ The backend that pyproject.toml names builds them, in the version of requirement
 that it may read. If it needed another file, the build would fail.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -10,8 +10,6 @@ Settings and template are those of a folder of examples/. Only the addresses dif
 own and ports that need no root.
 """
 
-from __future__ import annotations
-
 import csv
 import re
 import threading

@@ -1,7 +1,5 @@
 """A status for each kind of problem, as changes to that of a quiet balancer. They can be combined."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import NamedTuple
 

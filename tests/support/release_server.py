@@ -7,8 +7,6 @@ A pattern may also be that of `host NAME`, or of `stranger METHOD PATH` for a re
 with `<`, or the target of a redirect.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re
@@ -47,7 +45,7 @@ class _Version:
         try:
             while await self._answer(reader, writer):
                 await writer.drain()
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             return
         finally:
             writer.close()

@@ -1,7 +1,5 @@
 """Rendering in the test's own process, with the functions of the process for templates; and a search for that one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Small desired and running states of the service `nodes`."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address
 
 from rosterd.model import (

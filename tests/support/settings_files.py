@@ -1,7 +1,5 @@
 """Settings files of a test, and the problems that are found in them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import get_args

@@ -1,7 +1,5 @@
 """A log reader that has stopped reading: a full pipe."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The demo's cluster, for tests of whole nodes: supervisord runs their programs from the shipped files."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -6,8 +6,6 @@ with Terminal([...], columns=80, rows=24) as terminal:
     assert terminal.exit_code() == 0
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import pty
@@ -18,11 +16,9 @@ import termios
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import Self
 
 from testbed.balancer import until
-
-T = TypeVar("T")
 
 STOP_WITHIN_S = 60.0
 
@@ -110,7 +106,7 @@ class Terminal:
         modes: int = termios.tcgetattr(self._slave)[3]
         return bool(modes & termios.ECHO and modes & termios.ICANON)
 
-    def until(self, condition: Callable[[], T], what: str, within: float = STOP_WITHIN_S) -> T:
+    def until[T](self, condition: Callable[[], T], what: str, within: float = STOP_WITHIN_S) -> T:
         """Wait for a condition; a failure shows the screen."""
         return until(condition, what, within, details=lambda: "\n".join(self.screen()))
 

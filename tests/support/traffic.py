@@ -1,7 +1,5 @@
 """An hour of traffic, as the daemon's recorder stores it."""
 
-from __future__ import annotations
-
 import math
 
 from rosterd.admin.traffic import SLOT_S, SLOTS, TrafficHistory

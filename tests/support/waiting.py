@@ -1,7 +1,5 @@
 """Waiting for a state that sends no event: that of another process, thread or loop."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Facts for the tests of effective weights."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from ipaddress import IPv4Address

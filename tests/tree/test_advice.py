@@ -1,7 +1,5 @@
 """A user of rosterctl can paste each command that the daemon and the hosts advise."""
 
-from __future__ import annotations
-
 import ast
 import re
 import shlex

@@ -1,7 +1,5 @@
 """What CI selects by name exists: a test that was renamed would otherwise no longer run there."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

@@ -5,8 +5,6 @@ source distribution without a hash. A folder is built without an index, in the p
 --no-deps --no-build-isolation`).
 """
 
-from __future__ import annotations
-
 import ast
 import os
 import re

@@ -126,6 +126,8 @@ def test_deployed_packages_have_the_tested_versions(lock: str) -> None:
 
 
 def test_each_kind_of_machine_gets_the_same_python() -> None:
-    one, other = ({pin.name: pin.version for pin in own_python.pins_of(PYTHON_LOCK, each)} for each in own_python.SUBDIRS)
+    one, other = (
+        {pin.name: pin.version for pin in own_python.pins_of(PYTHON_LOCK, each)} for each in own_python.SUBDIRS
+    )
     assert one == other
     assert one["python"].startswith(f"{PYTHON}.")

@@ -1,7 +1,5 @@
 """The variable by which the suites of the Makefile give paths and options to pytest."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

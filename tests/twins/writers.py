@@ -48,7 +48,7 @@ class Client:
         try:
             async with asyncio.timeout(ANSWER_S):
                 server = await self._exchange(lasts_s)
-        except (OSError, TimeoutError, asyncio.IncompleteReadError):
+        except OSError, TimeoutError, asyncio.IncompleteReadError:
             server = ""
         return Write(time.monotonic(), server)
 

@@ -6,8 +6,6 @@ as many new ones.
 A failure of hypothesis prints a line `@reproduce_failure(...)` that repeats it anywhere.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import AsyncIterator, Iterator
 

@@ -1,7 +1,5 @@
 """The clock of the unit tests that are coroutines: neither slow work nor a stall of the machine takes time on it."""
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 import threading
@@ -9,7 +7,6 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from itertools import count
-from typing import TypeVar
 
 import pytest
 
@@ -22,7 +19,6 @@ LONGEST_TURN_S = 0.0001
 READING_S = 1e-7
 """What each reading counts, so that no two are equal."""
 
-T = TypeVar("T")
 Ready = list[tuple[selectors.SelectorKey, int]]
 
 
@@ -79,7 +75,7 @@ def idle_time() -> Iterator[IdleClock]:
         yield clock
 
 
-def run_in_idle_time(work: Awaitable[T]) -> T:
+def run_in_idle_time[T](work: Awaitable[T]) -> T:
     """Do as `asyncio.run`, with the idle clock. For a test that is no coroutine itself."""
 
     async def run() -> T:

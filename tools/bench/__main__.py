@@ -4,8 +4,6 @@ Exit codes: 0 if everything possible was measured, 1 if a run failed or reached 
 reason), 2 for wrong usage, 130 if it was interrupted. A missed goal or a worse ratio is no failure.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import shutil

@@ -1,7 +1,5 @@
 """Resources used by a process."""
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from dataclasses import dataclass

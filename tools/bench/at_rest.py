@@ -1,7 +1,5 @@
 """The daemon without changes: processor time, commands, and a start beside a running HAProxy."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 from typing import TYPE_CHECKING

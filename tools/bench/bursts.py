@@ -1,7 +1,5 @@
 """Many changes at once: hundreds of joins and leaves, half of the members failing, and single changes meanwhile."""
 
-from __future__ import annotations
-
 import time
 from functools import partial
 from itertools import cycle

@@ -1,7 +1,5 @@
 """Handles of the benchmark's own processes: the web servers and the load generator."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys
@@ -129,7 +127,7 @@ def wait_for_answers(traffic: Traffic, within_s: float) -> None:
     until(lambda: any(not sample.failed for sample in traffic.samples[-50:]), "an answer", within_s, 0.01)
 
 
-def _piped(stream: IO[AnyStr] | None) -> IO[AnyStr]:
+def _piped[AnyStr: (bytes, str)](stream: IO[AnyStr] | None) -> IO[AnyStr]:
     """Return the stream, which was opened as a pipe."""
     if stream is None:
         raise RuntimeError("not a pipe")

@@ -4,8 +4,6 @@ A web node is an agent with `role=backend` and a site of the web farm. It stops 
 leaves, and a second later the web server stops in order. Names and addresses are never reused.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor

@@ -5,8 +5,6 @@ weight of a web node changes repeatedly. The time is measured from the command t
 HAProxy has it, according to the daemons' logs.
 """
 
-from __future__ import annotations
-
 import statistics
 import sys
 import tempfile

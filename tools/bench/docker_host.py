@@ -4,8 +4,6 @@ The host has an engine and a network of its own (`testbed.containers.lab`), so i
 machine's. Requests come from another address on that network.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -5,8 +5,6 @@ By default, rosterd applies all changes at run time. Alternatively, each change 
 for the end of the reload.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ Each certificate is a secret in its own file (SDS). A new one also needs a filte
 of the clusters (CDS). All services have the same server, from the file of the endpoints (EDS).
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import contextmanager
 from dataclasses import dataclass, field

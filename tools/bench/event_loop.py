@@ -5,8 +5,6 @@ side. These processes share two cores with the measured programs. The timeout of
 too coarse for that rate. An epoll object is a file too, and the timeout of `select` is in microseconds.
 """
 
-from __future__ import annotations
-
 import select
 import signal
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ A figure is a number whose name ends with its unit (`p50_s`, `rss_mb`, `failed`)
 left out instead of being zero.
 """
 
-from __future__ import annotations
-
 import math
 from typing import TYPE_CHECKING
 

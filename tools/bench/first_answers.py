@@ -1,7 +1,5 @@
 """Time from a change to the first correct response, without load."""
 
-from __future__ import annotations
-
 import selectors
 import socket
 import time
@@ -65,7 +63,7 @@ def leads_to(address: tuple[str, int], name: str, server: str) -> bool:
     try:
         connection.request("GET", "/", headers={"Host": host_of(name)})
         answer = connection.getresponse()
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return False
     else:
         return answer.status == 200 and answer.getheader("x-backend-ip") == server

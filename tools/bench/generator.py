@@ -21,8 +21,6 @@ Existing tools do not meet these rules: `wrk` is a closed loop and does not coun
 closed loop, and no open-loop tool in Debian reports which server answered each request and when.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import gc
@@ -199,7 +197,7 @@ class Generator:
             connection.setblocking(False)
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             # The kernel chooses the port at `connect`, so the port only has to be free for this target.
-            connection.setsockopt(socket.IPPROTO_IP, _IP_BIND_ADDRESS_NO_PORT, 1)
+            connection.setsockopt(socket.IPPROTO_IP, socket.IP_BIND_ADDRESS_NO_PORT, 1)
             connection.bind((next(self._sources), 0))
             with suppress(BlockingIOError):
                 connection.connect(self._target)
@@ -242,7 +240,7 @@ class Generator:
             return
         try:
             data = line.socket.recv(_LARGEST_READ)
-        except (BlockingIOError, ssl.SSLWantReadError):
+        except BlockingIOError, ssl.SSLWantReadError:
             return
         except OSError as error:
             if line.busy:
@@ -309,10 +307,6 @@ class Generator:
             self._records.clear()
             while data:
                 data = data[os.write(_RECORDS, data) :]
-
-
-_IP_BIND_ADDRESS_NO_PORT = 24
-"""Linux' number, for which the socket module of Python 3.11 has no name."""
 
 
 def main(address: str, port: str, rate: str, longest_s: str = str(LONGEST_S), *names: str) -> None:

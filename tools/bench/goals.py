@@ -1,7 +1,5 @@
 """The project's goals for speed. Most are ratios of two figures of one run, which any machine can judge."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 

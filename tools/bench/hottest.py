@@ -5,8 +5,6 @@ that name, samples the running Python function of the daemon 500 times a second.
 daemon is included in the total, but not in the shares.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tempfile

@@ -4,8 +4,6 @@ The time starts when the list of servers is complete, and ends when the proxy re
 the figures contain neither a program that follows the members nor a health check, only the proxy itself.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import ExitStack
 from functools import partial

@@ -3,8 +3,6 @@
 A bucket only has an upper limit. The sum of all delays is another one, and the lower of the two is used.
 """
 
-from __future__ import annotations
-
 import math
 import urllib.request
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ is the time for starting and ending a Python process without packages, which oth
 figure is the median of several runs before and after a scenario.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import subprocess

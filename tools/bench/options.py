@@ -10,8 +10,6 @@
 | `BENCH_RELEASE` | commits to measure beside the tree, separated by commas; `deploy:COMMIT` is for one scenario |
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 `tools/generated_docs.py` writes them into the page.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple

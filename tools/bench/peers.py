@@ -1,7 +1,5 @@
 """Traefik and Caddy in front of a list of servers. Both listen on one address, and make no requests of their own."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

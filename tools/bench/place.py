@@ -3,8 +3,6 @@
 Polling the runtime API takes a thousandth of a second, which is included in each figure.
 """
 
-from __future__ import annotations
-
 import csv
 import time
 import urllib.request

@@ -1,7 +1,5 @@
 """Projects of any size, on hosts that exist only as values. It runs rosterctl's planner and nothing else."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 from rosterd_ctl.checks.proposal import Proposal

@@ -1,7 +1,5 @@
 """The fake agent of the tests in a thread, for clusters whose real agents would not fit on one machine."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """HAProxy and the daemon beside a fake agent, with a real web server for each member."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from dataclasses import dataclass
 from types import MappingProxyType

@@ -1,7 +1,5 @@
 """Programs that Debian's packages do not bring. They are fetched into `.programs/` when first needed."""
 
-from __future__ import annotations
-
 from testbed.programs.fetch import FOLDER, fetch
 from testbed.programs.packages import FetchFailedError, run
 from testbed.programs.versions import PROGRAMS

@@ -1,7 +1,5 @@
 """Compares a run with the published one. Only ratios are compared, since the two may be from different machines."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from tools.bench.goals import GOALS

@@ -4,8 +4,6 @@ The JSON is `{scenario: {contender: {figure: value}}}`. A contender that was not
 `not_measured`, with the reason as its value. `about` describes the machine in the same format.
 """
 
-from __future__ import annotations
-
 import json
 from decimal import Decimal
 from typing import TYPE_CHECKING, NamedTuple

@@ -3,8 +3,6 @@
 Pure. Times are seconds of the machine's monotonic clock, which all its processes share.
 """
 
-from __future__ import annotations
-
 import struct
 from enum import IntEnum
 from ipaddress import IPv4Address

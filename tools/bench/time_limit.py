@@ -1,7 +1,5 @@
 """A time limit for one run, so that a contender that hangs does not hold up the others. It works in the main thread."""
 
-from __future__ import annotations
-
 import signal
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, NoReturn

@@ -1,8 +1,6 @@
 """The versions of rosterd that a scenario measures side by side: this tree, and the releases of BENCH_RELEASE."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from testbed.releases import PRESENT, Release, install
 from tools.bench.report import OURS, RELEASE_PREFIX
@@ -12,8 +10,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from tools.bench.scenarios.scenario import Bench
-
-Item = TypeVar("Item")
 
 
 def versions_for(bench: Bench, word: str) -> dict[str, Release]:
@@ -26,7 +22,7 @@ def versions_for(bench: Bench, word: str) -> dict[str, Release]:
     return versions
 
 
-def in_turn(items: Iterable[Item], trial: int) -> list[Item]:
+def in_turn[Item](items: Iterable[Item], trial: int) -> list[Item]:
     """Return the order for a trial. Every second one is reversed, so that a machine that slows down favours none."""
     order = list(items)
     return order[::-1] if trial % 2 else order

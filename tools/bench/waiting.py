@@ -3,10 +3,8 @@
 `testbed.polling` cannot serve here: it saves CPU time with pauses of up to 100 ms, which would become the figures.
 """
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -19,10 +17,8 @@ WITHIN_S = 30.0
 _PRECISION = 0.01
 """In a long wait, a step is this share of the time so far, which leaves the CPU to the measured programs."""
 
-Found = TypeVar("Found")
 
-
-def until(
+def until[Found](
     condition: Callable[[], Found | None], what: str, within_s: float = WITHIN_S, every_s: float = POLL_S
 ) -> Found:
     """Poll the condition until its result is true, and return the result; TimeoutError if it is not in time."""

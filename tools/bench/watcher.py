@@ -5,8 +5,6 @@ agent logs a join when its table has it. It runs in a thread of the benchmark's 
 daemon, so that the measurement is independent.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import select
 import socket

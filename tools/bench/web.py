@@ -9,8 +9,6 @@ The process ends when its standard input is closed. The benchmark must not measu
 serves all nodes, and a response takes one `recv` and one `send`.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import socket

@@ -3,8 +3,6 @@
 Exit codes: 0 if every command succeeded and had a result, 1 if one did not, 2 if it cannot run on this machine.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from concurrent.futures import ThreadPoolExecutor

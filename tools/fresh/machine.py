@@ -1,7 +1,5 @@
 """A root file system in its own namespaces (mounts, processes, host name, IPC), and the commands that run in it."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

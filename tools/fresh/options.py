@@ -1,13 +1,8 @@
 """Options of `make fresh`, from the environment."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
-from typing import TypeVar
-
-Choice = TypeVar("Choice")
 
 
 class OptionsRefusedError(Exception):
@@ -86,7 +81,7 @@ class Options:
         )
 
 
-def _chosen(key: str, environ: Mapping[str, str], known: Mapping[str, Choice]) -> tuple[Choice, ...]:
+def _chosen[Choice](key: str, environ: Mapping[str, str], known: Mapping[str, Choice]) -> tuple[Choice, ...]:
     words = environ.get(key, "").replace(",", " ").split()
     unknown = [word for word in words if word not in known]
     if unknown:

@@ -4,8 +4,6 @@
 sources of packages are kept. Each file and directory in them becomes available inside under its own path.
 """
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 debootstrap makes each of them once, from the mirror of this machine's apt. They are kept as archives for some days.
 """
 
-from __future__ import annotations
-
 import subprocess
 import time
 from dataclasses import dataclass

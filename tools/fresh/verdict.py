@@ -1,7 +1,5 @@
 """The evaluation of a command's output, and the table of all runs."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ Exit codes: 0 if everything passed; 1 if a suite failed or a version is not avai
 interrupted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -51,7 +49,7 @@ def main(console: Console, environ: Mapping[str, str]) -> int:
         return 2
     try:
         results = asyncio.run(run_rows(options, console))
-    except (asyncio.CancelledError, KeyboardInterrupt):
+    except asyncio.CancelledError, KeyboardInterrupt:
         return INTERRUPTED
     console.print(table_of(results))
     for problem in problems_of(results):

@@ -7,8 +7,6 @@
 | `MATRIX_REPORT` | a file for the counts as JSON |
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING

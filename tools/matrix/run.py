@@ -5,8 +5,6 @@ demo's nodes all find the same program. This is checked: each HAProxy and each a
 expected one (testbed/versions.py), and so must those in the demo's report.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """The suites that the matrix runs with each version: test suites of pytest, and the demo."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The results of the matrix, with the counts for each version and suite."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Any
 

@@ -4,8 +4,6 @@ Exit codes: 0 if everything recovered, no request failed without an excuse and n
 wrong usage or if the soak cannot run on this machine; 130 if it was interrupted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import importlib.util

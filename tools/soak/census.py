@@ -7,8 +7,6 @@ An orphan is a process that no supervisord of the cluster supervises: either its
 no supervisord itself, or its supervisord has ended.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 from itertools import pairwise
@@ -102,7 +100,7 @@ def _process(pid: int, directory: Path) -> Process | None:
         if not run.startswith(f"{directory}/") or session == os.getsid(0):
             return None
         return Process(pid, process.ppid(), session, program_of(process.cmdline()), run)
-    except (OSError, psutil.Error):  # the process has ended or belongs to another user
+    except OSError, psutil.Error:  # the process has ended or belongs to another user
         return None
 
 

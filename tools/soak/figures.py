@@ -1,7 +1,5 @@
 """Figures for each fault, for all requests, and for memory and descriptors. Pure."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The expected state between two turns is always the same: every web node is alive
 weight, and there are no other servers.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:

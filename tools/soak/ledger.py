@@ -3,8 +3,6 @@
 Only failures are kept one by one, because a soak may last for days.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 

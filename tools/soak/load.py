@@ -1,7 +1,5 @@
 """The load generator of the benchmark in a separate process, and its records."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

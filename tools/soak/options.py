@@ -10,8 +10,6 @@
 | `SOAK_PLOTS` | the directory for the plot; empty for none. Default `.run/soak`, or none with `FAULTS` |
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ mounted, its state is in a directory that may be deleted, and `haproxy -c` is a 
 has a timeout of three seconds, so that a hanging script does not delay the soak.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
@@ -317,7 +315,7 @@ def can_mount() -> bool:
     with TemporaryDirectory() as folder:
         try:
             mount_disk(Path(folder))
-        except (OSError, subprocess.SubprocessError):
+        except OSError, subprocess.SubprocessError:
             return False
         run_mount("umount", folder)
     return True

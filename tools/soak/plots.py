@@ -3,8 +3,6 @@
 The same report always leads to an identical file.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 import matplotlib as mpl

@@ -4,8 +4,6 @@ The JSON has `about`, `ok`, `problems`, the counts of `requests`, a row for each
 memory and descriptors, `orphans`, and columns for the plot: `seconds` (one entry a second) and `samples`.
 """
 
-from __future__ import annotations
-
 import json
 from typing import TYPE_CHECKING, Any
 

@@ -4,8 +4,6 @@ A turn ends when the cluster is healthy again. If that takes more than two minut
 problems are reported with the end of the daemon's log. If the cluster does not recover at all, the soak ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random
@@ -202,7 +200,7 @@ def _is_bug(line: str) -> bool:
         return not line.startswith("rosterd: ")
     try:
         return bool(json.loads(line)["event"] == "reconcile.failed")
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return False  # truncated by a kill
 
 

@@ -4,8 +4,6 @@ Each fault is chosen once before any fault is repeated, so that all are tried eq
 fault that has not been chosen yet and can be combined with the first.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 from enum import Enum

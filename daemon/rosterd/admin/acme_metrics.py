@@ -1,7 +1,5 @@
 """The metrics of the automatic certificates."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -4,15 +4,10 @@ With thousands of servers, a response takes the event loop tens of milliseconds,
 second. `clock` is monotonic seconds throughout.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Final, Generic, TypeVar
-
-D = TypeVar("D")
-T = TypeVar("T")
+from typing import Final
 
 KEPT_S: Final = 1.0
 MAX_KEPT_S: Final = 3.0
@@ -27,13 +22,13 @@ MAX_HAPROXY_SHARE: Final = 0.05
 
 
 @dataclass(frozen=True, slots=True)
-class _Entry(Generic[T]):
+class _Entry[T]:
     value: T
     expires_at: float
     next_load_at: float = float("-inf")
 
 
-class SingleFlight(Generic[T]):
+class SingleFlight[T]:
     """A cached value whose callers share one load. It is reused until it expires or `version` changes.
 
     Cancelling a caller does not cancel the load. `cached_response` and `cached_query` create one.
@@ -90,7 +85,7 @@ class SingleFlight(Generic[T]):
             self._loading = None
 
 
-def cached_response(
+def cached_response[D, T](
     fetch: Callable[[], Awaitable[D]],
     build: Callable[[D], Awaitable[T]],
     version: Callable[[], object],
@@ -113,7 +108,7 @@ def cached_response(
     return SingleFlight(load, version, clock)
 
 
-def cached_query(query: Callable[[], Awaitable[T]], clock: Callable[[], float]) -> SingleFlight[T]:
+def cached_query[T](query: Callable[[], Awaitable[T]], clock: Callable[[], float]) -> SingleFlight[T]:
     """Cache a query to HAProxy or Serf for `KEPT_S`, and for longer if it was slow. `query` has its own deadline.
 
     Two queries begin at least `KEPT_S` apart, also for callers of `fresh`.
@@ -140,11 +135,11 @@ class Throttle:
         self._lock = asyncio.Lock()
         self._next_at = 0.0
 
-    async def run_in_thread(self, build: Callable[[], T]) -> T:
+    async def run_in_thread[T](self, build: Callable[[], T]) -> T:
         """The event loop continues meanwhile, so `build` must not change shared state."""
         return await self.run(lambda: asyncio.to_thread(build))
 
-    async def run(self, build: Callable[[], Awaitable[T]]) -> T:
+    async def run[T](self, build: Callable[[], Awaitable[T]]) -> T:
         """`build` must yield to the event loop regularly."""
         async with self._lock:
             await asyncio.sleep(max(0.0, self._next_at - self._clock()))

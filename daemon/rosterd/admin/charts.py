@@ -3,8 +3,6 @@
 A path is one unit wide per slot, and has one step for each run of equal values, so a quiet hour is a short text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import count, groupby

@@ -7,8 +7,6 @@ and fixed words, never the name of a member or a server. HAProxy's traffic figur
 Prometheus chooses the format by the header `Accept`: OpenMetrics, or its own text format, which is the default.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ The page is complete without JavaScript: the script only fetches it again and re
 from other sites, which its content security policy enforces. The template escapes all text.
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Follows the balancer's problems while no client asks, and logs when each begins and ends."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final

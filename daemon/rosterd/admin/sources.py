@@ -5,8 +5,6 @@ deadline and the control loop not at all. The result then has the reason instead
 parsed as they arrive, some lines at a time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

@@ -3,8 +3,6 @@
 Prometheus replaces its list with each 200, and keeps it after any other status.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Awaitable, Callable, Iterator

@@ -4,8 +4,6 @@ A sample is one small response, whatever the number of servers. Times are monoto
 The same samples tell which services are degraded (`error_watch`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

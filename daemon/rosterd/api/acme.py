@@ -1,7 +1,5 @@
 """The automatic certificates in `/v1/status`, `/v1/balancers` and the explanation of a URL."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """The field `acme` of `/v1/status` in words. It is None without ACME."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final

@@ -3,8 +3,6 @@
 A stock agent takes its machine's first private address. Many machines have the same one on `docker0`, or behind NAT.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

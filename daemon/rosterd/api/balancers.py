@@ -5,8 +5,6 @@ another cause: a network partition, other settings or another template, or a man
 apart from that, since a site is as open as the balancer with the weakest ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from hashlib import blake2b

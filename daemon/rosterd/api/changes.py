@@ -3,8 +3,6 @@
 The input is the JSON of `/v1/events`. The results are plain text; the caller escapes them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

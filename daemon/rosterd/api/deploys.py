@@ -3,8 +3,6 @@
 Any tool may make a deploy, without announcing it. It is a series of joins, drains and leaves in one service.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A node entry in words. `rosterd status` loads this, and so no model."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from rosterd_node.shared import advice

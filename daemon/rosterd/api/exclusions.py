@@ -1,7 +1,5 @@
 """The lists of `/v1/status` that say which members and servers do not serve, and why."""
 
-from __future__ import annotations
-
 from itertools import islice
 
 from rosterd.api import schema

@@ -4,8 +4,6 @@ A node passes through stages in the order of the data flow, from gossip to HAPro
 value that it saw and the setting that decided. The first stage that fails is the reason.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """What the rules of docs/reference/access.md do with a URL, in the order of the template. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from ipaddress import IPv6Address
 from typing import NamedTuple

@@ -4,8 +4,6 @@ rosterd manages one server of a member in each service. Any other line in a loop
 for an idle node has to count it. Such a line has the member's address, and is missing from the text without members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """The manual states of members that have no server at present, or have returned, as rows of the status."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, Literal
 
 from rosterd.api.wording import timestamp

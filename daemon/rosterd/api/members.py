@@ -4,8 +4,6 @@ Reading also accepts `serf members -format=json`. Members from a file pass the s
 gossip.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from rosterd.api import schema

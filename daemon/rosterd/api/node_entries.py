@@ -1,7 +1,5 @@
 """The node entries as rows of the status."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from rosterd.api.wording import timestamp

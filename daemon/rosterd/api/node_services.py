@@ -1,7 +1,5 @@
 """How a node fares in each of its services on this balancer, for `rosterd-node tag --verify`. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from rosterd.api.node_use import check_age_s, why_unhealthy

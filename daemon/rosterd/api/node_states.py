@@ -1,7 +1,5 @@
 """The result of `rosterd drain`, `maint` and `ready`: as JSON, and as error lines for nodes without the state."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 

@@ -9,8 +9,6 @@
 A service in which the node has a state of its own (`state.SERVICE`) counts for the last two only if it is asked for.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """The backends of HAProxy that are no service, for `proxy.watch_all`. Witnesses are down by design."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from rosterd.api import schema

@@ -4,8 +4,6 @@ Rows are ordered by name and a page starts after a name, so a row that stays is 
 others come and go between two requests.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections import deque

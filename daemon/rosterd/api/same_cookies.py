@@ -4,8 +4,6 @@ HAProxy sends all clients with that cookie to the first of them. The servers of 
 and so may a `backup`, which takes over the clients of the server that it stands in for.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Final, TypeAlias

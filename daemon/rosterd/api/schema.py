@@ -5,13 +5,9 @@ their names end in `_s`; an age counts from the time of the response. `python -m
 `/v1/openapi.json` from this module.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
-from typing import Annotated, Any, Final, Literal, final, get_args, get_type_hints
-
-from typing import TypedDict, is_typeddict
+from typing import Annotated, Any, Final, Literal, TypedDict, final, get_args, get_type_hints, is_typeddict
 
 VOLATILE: Final = "volatile"
 """Marks a field that changes by itself all the time, such as an age or a traffic figure; the ETag leaves it out."""

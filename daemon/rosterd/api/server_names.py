@@ -1,7 +1,5 @@
 """What the name of a server says about its machine, and one name for the ports of a range. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

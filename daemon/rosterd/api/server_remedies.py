@@ -1,7 +1,5 @@
 """Remedies that depend on how a member got its tags: from a container's labels, or on its own machine. Pure."""
 
-from __future__ import annotations
-
 from rosterd.members.hosts import REMOVED, WHY_RETIRED
 from rosterd.members.table import Table
 from rosterd.model import Entry, Member, Quarantined, Status

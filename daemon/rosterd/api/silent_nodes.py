@@ -1,7 +1,5 @@
 """The machines that gossip has lost although they serve: their agents have stopped, or a firewall blocks them. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from rosterd.api import schema

@@ -1,7 +1,5 @@
 """`/v1/status` and `/readyz`, built from a report."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice

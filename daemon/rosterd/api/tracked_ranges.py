@@ -1,7 +1,5 @@
 """What to say if a server cannot `track` its machine in another service, because of a range of ports. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from rosterd.api.server_names import joint_name

@@ -1,7 +1,5 @@
 """The URLs at which clients reach a service."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

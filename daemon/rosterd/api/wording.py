@@ -4,8 +4,6 @@ The input is the JSON of `/v1/status`, possibly from a daemon of another version
 results are plain text; the caller escapes them.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The file and HAProxy's memory of the map that `automatic` describes. The file changes first, as the copies do."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from pathlib import Path

@@ -7,8 +7,6 @@
   client reaches the thumbprint's key by its Host header.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass, field

@@ -10,8 +10,6 @@
   reload, and has a second copy, its marker, whose name in HAProxy's list says which one is loaded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime

@@ -7,14 +7,13 @@ thousands of them are not taken for a file system that hangs. Subfolders are pol
 and one of the user's 128 inotify instances.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from itertools import batched
 from pathlib import Path
 
 from rosterd.certificates.changes import BadCertificate, Certificate, FileResult, KeyMissing
@@ -178,8 +177,8 @@ class WatchedFolder:
         present = {name: {path: looks.get(path, FileState()) for path in each.paths} for name, each in sources.items()}
         results = {name: found for name, found in self._results.items() if found[0] == present.get(name)}
         changed = [(name, source) for name, source in sources.items() if name not in results]
-        for start in range(0, len(changed), FILES_AT_A_TIME):
-            part = await self._reader.run(partial(read_sources, dict(changed[start : start + FILES_AT_A_TIME])))
+        for batch in batched(changed, FILES_AT_A_TIME, strict=False):
+            part = await self._reader.run(partial(read_sources, dict(batch)))
             results |= {name: (present[name], result) for name, result in part.items()}
         self._results = results
         return {name: results[name][1] for name in sources}

@@ -12,8 +12,6 @@
 Source: HAProxy's management guide, "Unix Socket commands", 2.6 and 3.4; responses recorded from 2.6.12 and 3.4.7.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
@@ -74,7 +72,7 @@ def read_copies(directory: Path) -> Copies:
     for path in paths:
         try:
             found[str(path.relative_to(directory))] = certificate_in(read_regular(path))
-        except (FileNotFoundError, BadCertificate):
+        except FileNotFoundError, BadCertificate:
             continue
     return found
 

@@ -4,8 +4,6 @@ HAProxy is asked, since a renewed file helps no client until it is loaded. But H
 of a certificate fills its buffer. So each file is read first, and a large certificate is judged by its file.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Iterable

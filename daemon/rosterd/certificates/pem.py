@@ -3,8 +3,6 @@
 Its library takes a moment to import, so this module is imported only where there are certificates.
 """
 
-from __future__ import annotations
-
 import binascii
 import re
 from datetime import UTC, datetime, timedelta
@@ -31,7 +29,6 @@ MAX_CERTIFICATES = 100
 """In one file. OpenSSL's clients verify no longer chain."""
 
 # A body ends at the next boundary, so the time is linear even if no block is closed.
-# No possessive group: Python 3.11.2, that of Debian 12, matches one with a lookahead wrongly.
 _BLOCK = re.compile(rb"-----BEGIN ([A-Z0-9 ]{1,40})-----(.*?)(?=-----|\Z)(-----END \1-----)?", re.DOTALL)
 _TRUSTED = b"TRUSTED CERTIFICATE"
 _CERTIFICATE_LABELS = (b"CERTIFICATE", b"X509 CERTIFICATE", _TRUSTED)
@@ -71,7 +68,7 @@ def read_public_part(content: bytes) -> Certificate | None:
     try:
         first = _certificates_in(_blocks(content))[0]
         return _certificate([first], b"", ())
-    except (BadCertificate, IndexError, ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
+    except BadCertificate, IndexError, ValueError, UnsupportedAlgorithm, x509.InvalidVersion:
         return None
 
 
@@ -206,7 +203,7 @@ def _require_working(key: PrivateKeyTypes) -> None:
         scheme = padding.PKCS1v15(), hashes.SHA256()
         try:
             key.public_key().verify(key.sign(b"test", *scheme), b"test", *scheme)
-        except (ValueError, InvalidSignature, InternalError):
+        except ValueError, InvalidSignature, InternalError:
             raise BadCertificate("the key is damaged: its signatures are not valid") from None
 
 
@@ -224,7 +221,7 @@ def _der(key: PublicKeyTypes) -> bytes:
 def _has_issued(issuer: x509.Certificate, issued: x509.Certificate) -> bool:
     try:
         issued.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
         return False
     return True
 
@@ -249,7 +246,7 @@ def _names_of(certificate: x509.Certificate) -> tuple[str, ...]:
     """Return the host names and addresses that clients accept; of an old certificate without any, its common name."""
     try:
         found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         common = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         return tuple(escaped(str(each.value)) for each in common)
     names = found.get_values_for_type(x509.DNSName)

@@ -1,7 +1,5 @@
 """The certificates from files and from ACME, as the one object that the control loop calls."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 
 from rosterd.certificates.acme.manager import AcmeManager

@@ -1,7 +1,5 @@
 """`rosterd acme export-key` and `import-key`, which work on the state directory and do not need the daemon."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`rosterd acme retry`, which sends the daemon the SIGHUP that ends its own delays."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`rosterd check`: validates the settings and template on disk, and warns of what is valid but doubtful."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time
@@ -216,7 +214,7 @@ async def _gossip_is_open(loaded: Settings) -> bool:
     try:
         async with asyncio.timeout(AGENT_WITHIN_S):
             encrypted = await gossip_encryption(loaded.serf.host_port, loaded.serf.plain_auth_key)
-    except (SerfError, TimeoutError):
+    except SerfError, TimeoutError:
         return False
     return encrypted is False
 

@@ -1,7 +1,5 @@
 """Prints the findings of `rosterd check` as text or JSON, and gives the verdict."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass

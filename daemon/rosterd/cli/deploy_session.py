@@ -1,7 +1,5 @@
 """`rosterd deploy-step --protocol`: the balancer's side of `rosterd_node.shared.deploy_protocol`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

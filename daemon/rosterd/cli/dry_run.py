@@ -5,8 +5,6 @@ Each returns its exit code. `child` is the render process, which the caller clos
 thousand servers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, Mapping

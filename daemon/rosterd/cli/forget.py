@@ -1,7 +1,5 @@
 """`rosterd forget`: every balancer gives up the routes of a declared service without members, or a missing node."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 They reach all members through this machine's agent, and do not need the daemon.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Collection

@@ -3,8 +3,6 @@
 It reads a pickle of the edit's files and the earlier ones, and prints a `Review` as JSON.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -2,8 +2,6 @@
 
 # ruff: noqa: PLC0415  the order of the imports is the purpose
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress

@@ -1,7 +1,5 @@
 """Shortens names for a narrow column, so that they can still be told apart. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping

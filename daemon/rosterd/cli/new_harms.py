@@ -1,7 +1,5 @@
 """Decides which harmful findings are errors: those that the last good files lack, so that none stops an upgrade."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 from contextlib import suppress

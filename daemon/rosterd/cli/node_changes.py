@@ -1,7 +1,5 @@
 """Gives nodes a state or a weight: by their own tags if they can set them, and else by node entries."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from dataclasses import replace

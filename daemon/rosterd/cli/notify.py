@@ -1,7 +1,5 @@
 """`rosterd notify --test`, and the part of `rosterd check` that is about `[notify]`. Neither needs the daemon."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from functools import partial

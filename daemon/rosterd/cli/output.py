@@ -4,8 +4,6 @@ Text from the network is escaped. rich is not used for drawing here: it takes lo
 run, and tens of seconds for 10,000 lines.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,7 +1,5 @@
 """`rosterd passwd`, which sets a user's password in a file for `basic_auth_file`."""
 
-from __future__ import annotations
-
 import ctypes
 import ctypes.util
 import errno

@@ -1,7 +1,5 @@
 """`rosterd record` and `rosterd replay`: the flight recorder's commands. Neither needs a running daemon."""
 
-from __future__ import annotations
-
 import re
 import secrets
 import sys

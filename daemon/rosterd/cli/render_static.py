@@ -1,7 +1,5 @@
 """`rosterd render --static`: prints the template with today's servers, as a file for a HAProxy without rosterd."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Iterator, Mapping

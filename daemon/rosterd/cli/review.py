@@ -1,7 +1,5 @@
 """Reviews a custom template for `rosterd check`: renders the samples, looks at this machine, and collects findings."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace

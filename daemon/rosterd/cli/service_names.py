@@ -1,7 +1,5 @@
 """The service that a command's argument means: the one of that name, or the one with that host name."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

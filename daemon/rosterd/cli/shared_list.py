@@ -4,8 +4,6 @@ Each balancer makes a change in its own list, and the command spreads the newest
 later list is made from that one, so commands that run at once lose nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -1,7 +1,5 @@
 """`python -m rosterd.cli.stable_addresses` prints the value that the daemon will use, for a container's start."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

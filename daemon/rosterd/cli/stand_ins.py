@@ -1,7 +1,5 @@
 """`rosterd check --without-secrets`: a temporary stand-in for each secret file that this machine lacks."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from functools import cached_property

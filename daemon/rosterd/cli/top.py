@@ -6,8 +6,6 @@
 - Without a terminal, `--count` complete frames (by default one) are printed, `--interval` seconds apart.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

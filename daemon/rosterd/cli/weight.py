@@ -1,7 +1,5 @@
 """`rosterd weight`: sets a node's weight on every balancer, and prints its share of each service."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Sequence

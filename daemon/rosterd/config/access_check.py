@@ -3,8 +3,6 @@
 Unlike a broken rule of `template_rules`, this also keeps the daemon from starting with it, or falling back on it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Settings that only lines of the template can put into effect, and that a custom template lacks. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator
 
 from rosterd.config.templates.template import SHIPPED_PREFIX, Template

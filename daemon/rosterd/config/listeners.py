@@ -5,8 +5,6 @@ line is unknown, the binds of the settings count too, after those of the file. A
 its port still tells where a service's clients connect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final

@@ -3,8 +3,6 @@
 That shortens each start and check. The balancer's image runs it; in another installation, root can, after each upgrade.
 """
 
-from __future__ import annotations
-
 from rosterd.config.editing.files import with_current_shipped
 from rosterd.config.templates import precompiled
 from rosterd.config.templates.server_loops import prepared

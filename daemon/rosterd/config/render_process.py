@@ -16,8 +16,6 @@ can interrupt. Templates therefore run in this process, which the kernel can end
 - If the machine runs out of memory, the kernel ends this process before the daemon and HAProxy.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import os

@@ -3,8 +3,6 @@
 A template with frontends and rules of its own reaches its backends without `hosts`, `paths` or `bind`.
 """
 
-from __future__ import annotations
-
 from rosterd.config.templates.template import Template
 from rosterd.errors import SettingsError
 from rosterd.services.routes import missing_binds, missing_routes

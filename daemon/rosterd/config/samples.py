@@ -1,7 +1,5 @@
 """The sample servers with which HAProxy validates a template, and with which `rosterd check` reviews it. Pure."""
 
-from __future__ import annotations
-
 from rosterd.config.revision import ConfigRevision
 from rosterd.config.templates.template_variables import SAMPLES
 from rosterd.model import Backend, Server

@@ -4,8 +4,6 @@ All that the settings can make fail happens in the first step, before the contro
 before the second one wait in the socket's queue.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

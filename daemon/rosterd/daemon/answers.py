@@ -1,7 +1,5 @@
 """Answers the Serf queries that ask what this balancer runs, or that make it forget something."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The control loop with the features that it calls, and their state as one report."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Finds the full disks among those that the balancer writes to, also while nothing needs writing."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

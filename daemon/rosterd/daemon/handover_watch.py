@@ -1,7 +1,5 @@
 """Watches the container from which this one takes over, until it has retired."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from functools import partial

@@ -4,8 +4,6 @@ The review of a large template takes seconds of CPU time. So `cli/harm_process` 
 that code nor shares its interpreter with it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

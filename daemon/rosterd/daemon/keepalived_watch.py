@@ -1,7 +1,5 @@
 """Reads where keepalived checks HAProxy, so that the status can object to an edit that closes that port."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Final
 

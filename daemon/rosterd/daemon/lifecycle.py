@@ -1,7 +1,5 @@
 """Runs the daemon's parts until a signal or a failure stops them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

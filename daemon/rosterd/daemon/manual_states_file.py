@@ -3,8 +3,6 @@
 Releases before 0.11.0 ignore the fields `away` and `enabled`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

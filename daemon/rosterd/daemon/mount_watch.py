@@ -1,7 +1,5 @@
 """Finds the stale mounts among the files that an operator edits. No edit of such a file reaches the daemon."""
 
-from __future__ import annotations
-
 import contextlib
 from functools import partial
 from pathlib import Path

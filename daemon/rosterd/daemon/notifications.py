@@ -1,7 +1,5 @@
 """Loads and runs the messenger once the settings have `[notify]`."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import time

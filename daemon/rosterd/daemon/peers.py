@@ -1,7 +1,5 @@
 """Sends queries to the other balancers of the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Answers the queries of `drain`, `ready` and `tag --verify`: how HAProxy uses a member, and closing its sessions."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

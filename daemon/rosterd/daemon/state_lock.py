@@ -1,7 +1,5 @@
 """The lock on the state directory. Two daemons with other settings would reload one HAProxy in turn, without end."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from contextlib import AsyncExitStack

@@ -11,8 +11,6 @@ Each departure costs an alive member one point, and points halve every `flap_hal
 - Only the member's own changes count, not being unseen after a restart of the local agent.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass

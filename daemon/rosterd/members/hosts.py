@@ -15,8 +15,6 @@ Gossip says which hosts exist, and each host's list says which containers it run
   superseded, and their containers count as retired.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import islice

@@ -4,8 +4,6 @@ A balancer that restarts gets its stick tables back only from peers that still n
 goes when an operator forgets it, or when another member takes its place.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from operator import attrgetter

@@ -8,8 +8,6 @@
 Times are Unix time, since they are stored.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace

@@ -15,8 +15,6 @@ does not have, and so stores it and passes it on. The word has digests in place 
 An entry applies only while the node's own tag is as it was then.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

@@ -8,15 +8,13 @@
   them members, which is not reported as a change.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from ipaddress import IPv4Address
 from operator import itemgetter
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from rosterd.escaping import shown_name
 from rosterd.members.validation import NO_RULES, TaggedService, TagRules, parse_member, parse_status
@@ -393,12 +391,10 @@ class _MatchableService(Protocol):
         """Return whether a member with these tags serves in the service."""
 
 
-S = TypeVar("S", bound=_MatchableService)
-
 _POSITION = itemgetter(0)
 
 
-class Matching(Generic[S]):
+class Matching[S: _MatchableService]:
     """Finds the services that match a member's tags.
 
     Each service is indexed by its rarest tag, so a member is compared with a few services even among a thousand.

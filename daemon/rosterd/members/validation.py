@@ -10,8 +10,6 @@ field of a `MemberRecord` before `parse_member` has validated it.
 - Text that is only shown is escaped by `escaping.py`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The state of the files that HAProxy's configuration reads, and of the reloads that an operator asks for."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

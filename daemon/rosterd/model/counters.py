@@ -4,8 +4,6 @@ An error is a 5xx response, or a request that got no complete response, also if 
 refusal is a 4xx response. Any other request was served.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple

@@ -9,8 +9,6 @@ The digest is the sum of a hash of each server. It is independent of their order
 servers.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace

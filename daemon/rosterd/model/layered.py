@@ -5,8 +5,6 @@ over a dict that both mappings share. `changed_keys` then looks only at the laye
 other, only at that last change.
 """
 
-from __future__ import annotations
-
 from collections.abc import ItemsView, Iterable, Iterator, KeysView, Mapping, Sequence, ValuesView
 from itertools import compress, repeat
 from operator import is_not
@@ -101,7 +99,7 @@ class Layered(Mapping[K, V]):
         return repr(self.whole)
 
 
-def with_changes(before: Mapping[K, V], changes: Mapping[K, V], gone: Iterable[K] = ()) -> Mapping[K, V]:
+def with_changes[K, V](before: Mapping[K, V], changes: Mapping[K, V], gone: Iterable[K] = ()) -> Mapping[K, V]:
     """Return the mapping without the keys that are `gone`, and with these changes; `before` stays as it is.
 
     Without a change, it is `before` itself.
@@ -121,14 +119,14 @@ def with_changes(before: Mapping[K, V], changes: Mapping[K, V], gone: Iterable[K
     return found if len(layer) <= min(MAX_CHANGES, len(below) // 2) else found.whole
 
 
-def plain(mapping: Mapping[K, V]) -> dict[K, V]:
+def plain[K, V](mapping: Mapping[K, V]) -> dict[K, V]:
     """Return the mapping as a dict, which the caller does not modify."""
     if type(mapping) is Layered:  # `isinstance` takes six times as long to say no
         return mapping.whole
     return mapping if isinstance(mapping, dict) else dict(mapping)
 
 
-def changed_keys(before: Mapping[K, object], after: Mapping[K, object]) -> frozenset[K]:
+def changed_keys[K](before: Mapping[K, object], after: Mapping[K, object]) -> frozenset[K]:
     """Return the keys whose values are not the same objects, those that only one of the mappings has included.
 
     Values may be equal all the same: the caller compares those few.
@@ -146,13 +144,13 @@ def changed_keys(before: Mapping[K, object], after: Mapping[K, object]) -> froze
     return frozenset(changed)
 
 
-def _layers(mapping: Mapping[K, V]) -> tuple[dict[K, V], dict[K, V]]:
+def _layers[K, V](mapping: Mapping[K, V]) -> tuple[dict[K, V], dict[K, V]]:
     if type(mapping) is Layered:
         return mapping._below, mapping._changes  # noqa: SLF001  the functions of this module are part of the class
     return plain(mapping), {}
 
 
-def _keys_of_changes(one: Mapping[K, Any], other: Mapping[K, Any]) -> frozenset[K] | None:
+def _keys_of_changes[K](one: Mapping[K, Any], other: Mapping[K, Any]) -> frozenset[K] | None:
     """Return the keys in which two mappings may differ, all others being the same; None if they share no dict."""
     for newer, older in (other, one), (one, other):
         if type(newer) is Layered and (keys := newer.keys_since(older)) is not None:
@@ -167,7 +165,7 @@ def _keys_of_changes(one: Mapping[K, Any], other: Mapping[K, Any]) -> frozenset[
 _BLOCK: Final = 256
 
 
-def between_common_ends(one: Sequence[V], other: Sequence[V]) -> tuple[slice, slice]:
+def between_common_ends[V](one: Sequence[V], other: Sequence[V]) -> tuple[slice, slice]:
     """Return the slices that remain without the common prefix and suffix: far cheaper than a diff."""
     shorter = min(len(one), len(other))
     begin = _common(one, other, shorter)
@@ -175,7 +173,7 @@ def between_common_ends(one: Sequence[V], other: Sequence[V]) -> tuple[slice, sl
     return slice(begin, len(one) - end), slice(begin, len(other) - end)
 
 
-def _common(one: Sequence[V], other: Sequence[V], most: int) -> int:
+def _common[V](one: Sequence[V], other: Sequence[V], most: int) -> int:
     """Return the length of the common prefix."""
     at = 0
     while at + _BLOCK <= most and one[at : at + _BLOCK] == other[at : at + _BLOCK]:

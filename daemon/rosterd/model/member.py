@@ -1,7 +1,5 @@
 """Members: the agent's records, the validated entries of the member table, and what balancers report."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 from enum import Enum

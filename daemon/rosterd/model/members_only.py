@@ -1,7 +1,5 @@
 """What HAProxy runs without the static servers, which the loop neither adds nor removes."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import replace

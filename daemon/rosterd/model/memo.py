@@ -1,16 +1,12 @@
 """Memoization by identity, for values that cannot be hashed, or only slowly, such as the settings of a service."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import wraps
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from weakref import ref
 
-F = TypeVar("F", bound=Callable[..., Any])
 
-
-def once_for_each(function: F) -> F:
+def once_for_each[F: Callable[..., Any]](function: F) -> F:
     """Keep the last result of a pure function for each first argument, as long as that object lives.
 
     The object is never modified, and neither the result nor another argument refers to it: it would live for ever.

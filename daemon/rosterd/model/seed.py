@@ -1,7 +1,5 @@
 """A seed of the cluster, and how the settings write it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from ipaddress import IPv6Address, ip_address
 from typing import Final

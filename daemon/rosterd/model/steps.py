@@ -1,16 +1,12 @@
 """A long computation as a generator that yields between its steps, so that its caller may pause it or drop it."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
-from typing import TypeAlias, TypeVar, cast
+from typing import cast
 
-T = TypeVar("T")
-
-Steps: TypeAlias = Generator[None, None, T]
+type Steps[T] = Generator[None, None, T]
 
 
-def at_once(steps: Steps[T]) -> T:
+def at_once[T](steps: Steps[T]) -> T:
     """Take all steps, and return the result."""
     try:
         while True:

@@ -1,7 +1,5 @@
 """A file that a setting names, together with what rosterd has read from it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 

@@ -8,8 +8,6 @@ with one of three results:
 - None: the problem may only be hidden, so it has not ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final

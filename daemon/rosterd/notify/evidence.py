@@ -1,7 +1,5 @@
 """What the balancer knows at one moment. A message may say only what follows from it. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property

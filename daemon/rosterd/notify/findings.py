@@ -1,7 +1,5 @@
 """Takes from the balancer's problems what a message may say. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final

@@ -9,8 +9,6 @@
 Durations are sums of the time between observations. So setting the clock has no effect on a running daemon.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias

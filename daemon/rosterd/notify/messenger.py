@@ -3,8 +3,6 @@
 Reading the URLs, storing, the heartbeat and each delivery are tasks of their own, so no receiver holds up another.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time

@@ -4,8 +4,6 @@ Later news of a problem replaces the earlier one, so a receiver that was away fo
 A URL may have several recipients. A notice stays until all have it, and remembers which of them do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads and checks the URLs of `[notify]`. A URL is a secret, so every text names it by its place."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable

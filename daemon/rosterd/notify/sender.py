@@ -3,8 +3,6 @@
 The URLs go through a pipe, so no process list has them, and a full disk is no obstacle.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -8,8 +8,6 @@ error is made of this module's own words and of numeric codes.
 
 # ruff: noqa: PLC0415  a heartbeat needs no Apprise, which may not be installed
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json

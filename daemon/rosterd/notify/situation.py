@@ -1,7 +1,5 @@
 """What each message says beside its news: whether clients are served, and what else is wrong. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rosterd.api import schema, wording

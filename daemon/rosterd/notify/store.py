@@ -5,8 +5,6 @@ folder may be on the same disk, so the spare file holds its space with blanks, a
 file has a URL.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -57,7 +55,7 @@ class Store:
         fields = _FORMAT.dump_python(stored)
         try:
             self._file.write(fields)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self._overwrite_spare(json.dumps({"version": 1, **fields}))
             raise
         with contextlib.suppress(OSError):  # the folder may be HAProxy's alone

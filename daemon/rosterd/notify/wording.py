@@ -1,7 +1,5 @@
 """Words a message: plain text that fits a phone, with the worst problem first. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime

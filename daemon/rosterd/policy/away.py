@@ -5,8 +5,6 @@ These lines are no part of a decision. They are added to its backends last, and 
 no rule counts them, and nothing that reads the decision shows them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Final

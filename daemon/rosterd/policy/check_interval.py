@@ -13,8 +13,6 @@ kernel's connection tracking table within a minute; then clients' connections fa
   leaves a little headroom, so that the next members join without a reload.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Mapping, Sequence
 from heapq import heapify, heappop, heappush
 from itertools import compress, count, repeat

@@ -7,8 +7,6 @@ A new kind also needs a line in docs/guide/troubleshooting.md.
 An exclusion is not subject to `min_servers`: it takes out even the last server of a service.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import KW_ONLY, dataclass
 from enum import Enum

@@ -1,7 +1,5 @@
 """What the isolation guard remembers between decisions. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
 
 from rosterd.members.table import Table

@@ -18,8 +18,6 @@ Without `stable_addresses` a passing check proves nothing, since another program
 that the agent has not listed yet is held then, for `hold_s`, and there is no guard.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

@@ -11,8 +11,6 @@ a last resort or in a manual state. Of all other servers the rules know only the
 - A service that comes, goes or changes counts as a change of each of its members.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The input of the policy besides the member table."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ A server that works keeps its place. A drained or dead one gives way to a ready 
 check, so a member that has given way is tried again after a pause, in the place of another one that does not work.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The rules that turn a service's candidates into servers or exclusions. `Rules.apply` runs them in order."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, islice

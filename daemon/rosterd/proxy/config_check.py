@@ -1,7 +1,5 @@
 """Checks a configuration with `haproxy -c`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -84,7 +82,7 @@ async def version_of_binary(binary: str, deadline_s: float) -> str:
     try:
         async with asyncio.timeout(deadline_s):
             _, output = await _run(binary, "-v", directory=None)
-    except (TimeoutError, OSError):
+    except TimeoutError, OSError:
         return ""
     return output.partition(" version ")[2].partition(" ")[0]
 
@@ -94,7 +92,7 @@ async def lacks_lua(binary: str, deadline_s: float) -> bool:
     try:
         async with asyncio.timeout(deadline_s):
             _, output = await _run(binary, "-vv", directory=None)
-    except (TimeoutError, OSError):
+    except TimeoutError, OSError:
         return False
     return "-LUA" in output.split()
 

@@ -17,8 +17,6 @@ Rules:
 - Every `OSError` becomes a `ConfigFileError` that names the path and what to do about it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """The text of a failed check or reload for the log and the API, which must not repeat what HAProxy quotes."""
 
-from __future__ import annotations
-
 from rosterd.errors import ConfigRefused, ProxyError, ReloadFailed, ReloadUnproven
 from rosterd.proxy.config_text.without_values import RefusedFile, refusal_without_values, with_origins
 from rosterd.proxy.reload import lacks_reason

@@ -3,8 +3,6 @@
 The status is the first field of a response, so reading it needs neither a dynamic table nor the whole Huffman code.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Mapping

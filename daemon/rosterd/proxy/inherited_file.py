@@ -1,7 +1,5 @@
 """Tells whether the configuration file that a starting daemon finds is rosterd's own work."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from rosterd.proxy.config_text.notice import has_notice, is_intact

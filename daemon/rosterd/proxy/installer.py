@@ -5,8 +5,6 @@ threads. A cancellation leaves a complete, validated file, the old one or the ne
 saved as the last good one, so the next start of the daemon compares again and completes what is left.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress

@@ -4,8 +4,6 @@ HAProxy 3.2.26 crashes soon after a client has disconnected within a long respon
 connection stays open until HAProxy closes it, however late. Threads read, since the event loop may be about to end.
 """
 
-from __future__ import annotations
-
 import atexit
 import socket
 import threading

@@ -4,8 +4,6 @@ HAProxy then pauses every frontend for two seconds. So such a reload is repeated
 comes free within those seconds, the reload succeeds, and up to 3.2 the new worker's frontends stay paused.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence

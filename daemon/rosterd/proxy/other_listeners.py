@@ -7,8 +7,6 @@ counted: it has one for each address of its configuration, and a reload or a rep
 Only sockets beyond that number are another program's. Where the number is not known, nothing is reported.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

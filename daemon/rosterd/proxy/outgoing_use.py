@@ -1,7 +1,5 @@
 """Reads how the HAProxies of outgoing containers use some servers. No drain reaches them, so all workers are old."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Container, Sequence
 from dataclasses import dataclass
@@ -39,7 +37,7 @@ async def read_outgoing(
         try:
             async with asyncio.timeout(READ_WITHIN_S):
                 workers = await read_workers(master_of(outgoing), names, services, further, is_outgoing=True)
-        except (ProxyError, TimeoutError):
+        except ProxyError, TimeoutError:
             return OutgoingUse(outgoing, None)
         return OutgoingUse(outgoing, workers)
 

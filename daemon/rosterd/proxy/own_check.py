@@ -1,7 +1,5 @@
 """The daemon's own health check of a server: the request that the shipped template has HAProxy make."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import ssl

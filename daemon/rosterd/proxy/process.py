@@ -4,8 +4,6 @@ The process is found by the socket that it listens on, since its own pid may bel
 kernel does not show (another machine, `hidepid`, missing privileges) is unknown, and the daemon never acts on that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket
@@ -16,7 +14,6 @@ from dataclasses import dataclass
 from enum import IntEnum
 from functools import cache
 from pathlib import Path
-from typing import TypeVar
 
 import psutil
 
@@ -26,8 +23,6 @@ from rosterd_node.shared import advice
 _PROC = Path("/proc")
 _CREDENTIALS = struct.Struct("3i")
 _ENDED = frozenset({psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD})
-
-T = TypeVar("T")
 
 
 def listening_process(path: Path) -> psutil.Process | None:
@@ -73,7 +68,7 @@ def _is_continued(pid: int) -> bool:
     return True
 
 
-def _shown(read: Callable[[], T]) -> T | None:
+def _shown[T](read: Callable[[], T]) -> T | None:
     """Return what psutil reads of a process; None if the kernel does not show it."""
     try:
         return read()

@@ -13,8 +13,6 @@ Rules:
 - Every wait has a deadline.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator

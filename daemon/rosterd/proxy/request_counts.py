@@ -1,7 +1,5 @@
 """Reads the request counters of the servers of some services, and stick tables that count requests."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads the map of routes from HAProxy's worker, whose entries may differ from those of the file."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path

@@ -4,11 +4,10 @@ The counters of a server do not tell a write from a read, or one request from th
 format is not documented, so a stream that cannot be read is left out, and nobody waits for it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import batched
 from typing import Final
 
 from rosterd.model import ServerKey
@@ -63,8 +62,8 @@ async def still_running(master: Master, requests: Collection[RunningRequest]) ->
 
 async def _read(master: Master, pid: int, addresses: Sequence[str]) -> list[RunningRequest]:
     requests: list[RunningRequest] = []
-    for first in range(0, len(addresses), MAX_COMMANDS):
-        commands = ";".join(f"{SHOW_SESSIONS} {address}" for address in addresses[first : first + MAX_COMMANDS])
+    for batch in batched(addresses, MAX_COMMANDS, strict=False):
+        commands = ";".join(f"{SHOW_SESSIONS} {address}" for address in batch)
         requests += _parse_streams(pid, await master.socket.ask(by_master(commands, pid)))
     return requests
 

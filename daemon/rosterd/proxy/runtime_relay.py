@@ -11,8 +11,6 @@ with. After that it passes bytes on without parsing them.
 - The relay closes connections that send no first line or stop reading. HAProxy closes idle ones (`stats timeout`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re
@@ -133,7 +131,7 @@ class RuntimeRelay:
             self._silent.discard(writer)
             if line and not self._is_refused(line):
                 await self._relay(line, reader, writer)
-        except (OSError, TimeoutError):
+        except OSError, TimeoutError:
             pass  # one end has closed or stalled: the connection ends
         finally:
             writer.transport.abort()

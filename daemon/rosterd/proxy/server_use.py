@@ -1,10 +1,9 @@
 """Reads how every worker, old ones included, uses some servers, and closes their connections."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Container, Iterator
 from dataclasses import dataclass, replace
+from itertools import batched
 from typing import Protocol
 
 from rosterd.errors import ProxyUnreachable
@@ -113,8 +112,8 @@ async def close_sessions(master: Master, worker: WorkerUse, servers: Collection[
         commands = [f"shutdown session {each.id}" for each in sessions if (each.service, each.server) in servers]
     else:
         commands = [f"shutdown sessions server {service}/{name}" for service, name in servers]
-    for first in range(0, len(commands), MAX_COMMANDS):
-        await master.socket.ask(by_master(";".join(commands[first : first + MAX_COMMANDS]), worker.pid))
+    for batch in batched(commands, MAX_COMMANDS, strict=False):
+        await master.socket.ask(by_master(";".join(batch), worker.pid))
 
 
 def _meant(answer: str, names: Container[str], further: Further | None) -> Iterator[ServerStat]:

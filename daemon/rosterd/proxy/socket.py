@@ -8,8 +8,6 @@ A caller that gives up disconnects, so that HAProxy drops the remaining commands
 `show servers state` (see `late_answers`), so that query never shares a connection with commands.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import AsyncIterator, Callable, Sequence

@@ -9,8 +9,6 @@ A reload with an address that cannot be bound makes the old worker refuse client
 - What cannot be checked from here (a host name, another network namespace) passes, and the reload shows the result.
 """
 
-from __future__ import annotations
-
 import errno
 import grp
 import pwd
@@ -189,7 +187,7 @@ def _listeners(version: int, transport: Transport) -> Iterator[Endpoint]:
     """Yield the listeners of this machine; none if the kernel does not list them."""
     try:
         found = psutil.net_connections(f"{transport}{version}")
-    except (OSError, psutil.Error):
+    except OSError, psutil.Error:
         return
     for each in found:
         # A UDP socket has no state: one that takes datagrams from everywhere has no peer.
@@ -302,7 +300,7 @@ def number_of(keyword: str, value: str) -> int | None:
                 return grp.getgrnam(value).gr_gid
             case _:
                 return int(value)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
 
 
@@ -333,7 +331,7 @@ def _low_port_problems(needs: Needs, seen_by: ProcessContext) -> Iterator[tuple[
 def _first_unprivileged_port() -> int:
     try:
         return int(_FIRST_UNPRIVILEGED.read_text(encoding="ascii"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 
@@ -360,7 +358,7 @@ def _cannot_be_run(path: Path) -> bool:
     """True if it is certain that this is no program for any user: absent, no regular file, or not executable."""
     try:
         mode = path.stat().st_mode
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return True
     except OSError:
         return False
@@ -372,7 +370,7 @@ def _is_absent(path: Path | None) -> bool:
         return False
     try:
         path.stat()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return True
     except OSError:
         return False

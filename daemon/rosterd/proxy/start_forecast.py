@@ -4,8 +4,6 @@ Without a running HAProxy, its rights are taken to be those that the image and t
 assumption, so the results are only warnings. What `start_check` finds for a running HAProxy refuses a configuration.
 """
 
-from __future__ import annotations
-
 import grp
 import os
 import pwd

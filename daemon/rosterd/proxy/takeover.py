@@ -8,8 +8,6 @@ are left to the next daemon.
 If it fails, HAProxy does not start, and the old container stays.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -3,8 +3,6 @@
 A configuration with a rejected file takes several checks, each with other copies in place of files.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Final

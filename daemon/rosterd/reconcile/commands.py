@@ -1,7 +1,5 @@
 """What an operator can ask of the loop, by a signal or a Serf query. The next pass acts on it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Reads the configuration from which HAProxy would start. `apply/config_writer.py` writes it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from rosterd.errors import ConfigFileError

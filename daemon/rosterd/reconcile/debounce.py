@@ -1,7 +1,5 @@
 """Debouncing: a burst of requests becomes one action. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from rosterd.model import Desired

@@ -1,7 +1,5 @@
 """All that the control loop knows of deploys, canaries, watches and certificates. `daemon/wiring` supplies them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Protocol
 

@@ -5,8 +5,6 @@ what HAProxy reports. A plan is one step, and HAProxy is read back after it, so 
 restart of either side needs no special handling: the next pass finds the difference.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from rosterd.reconcile.apply.stage import ApplyStage

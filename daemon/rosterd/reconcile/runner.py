@@ -1,7 +1,5 @@
 """Runs one pass after another: sleeps in between, survives a bug, and stops gracefully."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

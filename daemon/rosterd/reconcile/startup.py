@@ -1,7 +1,5 @@
 """What a daemon that has just started waits for, and for how long."""
 
-from __future__ import annotations
-
 import structlog
 
 from rosterd.config.rollout import EditRollout

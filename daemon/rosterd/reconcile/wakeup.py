@@ -1,7 +1,5 @@
 """The flag that wakes the loop."""
 
-from __future__ import annotations
-
 import asyncio
 
 from rosterd.reconcile.journal.journal import Journal

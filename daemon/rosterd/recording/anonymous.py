@@ -8,8 +8,6 @@ The result is built from what this module lists, so any other setting, tag, sect
 - Server ids are numbered anew: they are hashes of names and addresses, which could be guessed.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Writes decisions to a ring of two files, and reads and writes the file of `rosterd record`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """Replays a recording, and reports where the decisions differ. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

@@ -7,8 +7,6 @@
 - At 100 % the main service has no requests. Its last ones stand in, but only for a while: errors change with the hour.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from hashlib import blake2b

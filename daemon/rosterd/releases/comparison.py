@@ -11,8 +11,6 @@ Requests are compared in short batches, each with its own share of new requests.
 with other weights or an outage of both sides is no evidence, and the evidence of batches and balancers adds up.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from math import log

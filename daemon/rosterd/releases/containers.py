@@ -1,7 +1,5 @@
 """Relates the containers of a Compose service to the members of the cluster. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from string import digits
 from typing import Final
@@ -51,7 +49,7 @@ def names_in(tags: Mapping[str, str]) -> tuple[str, ...]:
     """Return names by which the site of these tags can be asked, whole ones first."""
     try:
         site = declaration.parse({"role": "site", "hosts": tags["hosts"]}, as_clients_send)
-    except (KeyError, declaration.DeclarationError):
+    except KeyError, declaration.DeclarationError:
         return ()
     names = site.hosts if site else ()
     return tuple(name.replace("*", "www") for name in sorted(names, key=lambda name: ("*" in name, name)))

@@ -4,8 +4,6 @@ The rule looks back from the newest sample until the requests are enough to tell
 last sample alone, a quiet one by up to a minute, and a share near the limit changes nothing by chance.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from math import sqrt
 from typing import Final

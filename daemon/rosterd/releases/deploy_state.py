@@ -3,8 +3,6 @@
 A balancer may be upgraded or downgraded between two steps, so other releases read these tokens too.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

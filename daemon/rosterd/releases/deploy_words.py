@@ -1,7 +1,5 @@
 """What a deploy tells its user of the rehearsal and the verdict. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from shlex import quote
 from typing import Final

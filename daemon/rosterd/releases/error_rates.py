@@ -4,8 +4,6 @@ The test has to work with a handful of requests, and is applied after each one. 
 Ville's inequality, repeating it does not add up the chances of a false alarm.
 """
 
-from __future__ import annotations
-
 from math import lgamma
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """What both versions of a service have answered, in all and by route. `verdict` judges it. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Container, Mapping
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """How long a site that is stopped first has held its requests, and what its clients have got since. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

@@ -9,8 +9,6 @@ The old version tells them apart: it has sent strangers to the login too, and no
 client without a cookie or a password.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from heapq import nlargest
 from typing import Final

@@ -3,8 +3,6 @@
 `steering/browser` makes the requests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto

@@ -10,8 +10,6 @@ ROUTE is METHOD:WEBSOCKET:CREDENTIALS:PATH, with `*` for each id in the path. A 
 PACE is the number of digits in the square of the milliseconds: a logarithm that HAProxy can compute.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -10,8 +10,6 @@ host whose engine does not respond has the word `HOST,lost`.
 The answer is lines: `state TOKEN`, the commands, and at last `exit CODE`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from urllib.parse import unquote, unquote_plus

@@ -5,8 +5,6 @@ service draw lots. Sticky clients cannot, and one of them may ask for failing pa
 only together with one for the same path on the other side. The template's fragment `split` has the keys of the map.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Collection, Container, Mapping

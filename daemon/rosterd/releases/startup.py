@@ -1,7 +1,5 @@
 """How long a deploy waits for containers that are starting. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import Final

@@ -11,8 +11,6 @@ A deploy *in place* changes what is behind a site, and moves no request. The sam
 that change, and the new one after it. Phase READY is the gap between the two, in which nothing counts.
 """
 
-from __future__ import annotations
-
 from base64 import urlsafe_b64encode
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Each route is judged by what the old version does with it. The test of error rat
 then. docs/reference/deploys.md has the rules as a table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import reduce

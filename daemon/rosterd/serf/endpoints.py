@@ -1,7 +1,5 @@
 """The gossip endpoints, address and port, of Serf's members. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv6Address
 from typing import Final

@@ -4,8 +4,6 @@ Each alive host has one long poll. The lists are also stored, for the commands a
 A superseded host is not asked: a copy's list could retire the original's containers, which have the same ids.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from dataclasses import replace

@@ -13,8 +13,6 @@
 - Serf reports how many members responded, not which. A query that every agent acknowledges finds the others.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

@@ -7,8 +7,6 @@ The agent makes one join at a time, and a silent address holds it for ten second
 whose gossip port has just taken a connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from dataclasses import asdict

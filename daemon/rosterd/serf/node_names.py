@@ -10,8 +10,6 @@
   matter here: setting a state repairs an invalid one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias

@@ -1,7 +1,5 @@
 """Asks the local agent for the name by which Serf or people know its node."""
 
-from __future__ import annotations
-
 from rosterd.serf.node_names import nodes_of
 from rosterd.serf.rpc import record_of, serf_errors
 from serf_rpc import connect

@@ -1,7 +1,5 @@
 """The daemon's responder to every query for balancers. It uses the agent's RPC; no handler script is involved."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

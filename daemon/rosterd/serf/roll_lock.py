@@ -9,8 +9,6 @@ An operator may drain a node that a roll has drained already. That changes no ta
 again. `rosterd drain` therefore tells the rolls, with the payload `{"keep": NODE}`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

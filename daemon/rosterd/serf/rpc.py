@@ -4,8 +4,6 @@ The agent handles one connection's requests in sequence, so each call has its ow
 subscription. `address` is the agent's RPC address. Every call raises a `SerfError` if it fails.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -13,8 +13,6 @@ intervals. As in the agent, the interval grows with the cluster, where a sync co
 failure is logged at debug level only: gossip finds out whether that member is alive.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import socket

@@ -1,7 +1,5 @@
 """The hosts' lists as the daemon has last read them. A command adds them to the members that it reads from Serf."""
 
-from __future__ import annotations
-
 import json
 from typing import TYPE_CHECKING, Any, Final
 

@@ -9,8 +9,6 @@ how many lines there are, so above `LINES_PER_S` the socket is read only once pe
 them meanwhile; the agent would drop lines that are more than 512 behind.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Protocol, cast

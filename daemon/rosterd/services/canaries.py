@@ -1,7 +1,5 @@
 """A service and its canary as one: which takes the other's requests, and what the canary inherits. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from pydantic import BeforeValidator

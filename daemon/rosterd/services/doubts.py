@@ -1,7 +1,5 @@
 """Values that are valid as they are written, but were probably meant otherwise. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 

@@ -4,8 +4,6 @@ HAProxy calls crypt(3) for each request, and its thread serves nobody else meanw
 line: it may be a password.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

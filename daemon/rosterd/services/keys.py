@@ -5,8 +5,6 @@ changes the configuration is its declaration in `spec`, marked `HONOURED`, and t
 With a mark such as `TAG`, a member can set it for its own site.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from enum import Enum

@@ -1,7 +1,5 @@
 """The default health check, and what replaces it for an application that responds to it with 401. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

@@ -3,10 +3,8 @@
 See docs/reference/access.md.
 """
 
-from __future__ import annotations
-
 import re
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 from pydantic import AfterValidator, Field, ValidationInfo
 
@@ -15,8 +13,6 @@ from rosterd.services.rules import only_http
 from rosterd.values import Section
 from rosterd_node.shared.route_syntax import MAX_PATH_PREFIX, check_path, one_literal_prefix, path_prefix
 from rosterd_node.shared.tags import plain_name
-
-T = TypeVar("T")
 
 IDENTITY_BYTES: Final = 4096
 """The room that HAProxy keeps for the identity headers of a request, which may include a token."""
@@ -87,7 +83,7 @@ ForwardAuth = Annotated[
 ]
 
 
-def _needs_login(exempt: T, info: ValidationInfo) -> T:
+def _needs_login[T](exempt: T, info: ValidationInfo) -> T:
     """A key that is missing from `info.data` has a mistake of its own."""
     if exempt and all(info.data.get(key, "") is None for key in ("basic_auth_file", "forward_auth")):
         raise ValueError(

@@ -1,7 +1,5 @@
 """What two lists of networks have in common. Pure. A list may have thousands, such as those of a country."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Network, IPv6Network
 from typing import TypeAlias

@@ -5,8 +5,6 @@ an open service shares its servers with a protected one. So HAProxy looks up eac
 path, and refuses it if that leads to another service with access rules. The template takes the steps of `resolved`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple

@@ -8,8 +8,6 @@ The template's fragments have tables of the keys, beside the lines that read the
 - Entries are added in their order here, so a route comes after all that its requests depend on.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final, TypeAlias

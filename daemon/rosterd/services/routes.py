@@ -4,8 +4,6 @@ The shipped template makes the same choice in HAProxy, from the map of `route_ma
 first, then the longest path prefix.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
 from typing import Literal, NamedTuple, TypeAlias

@@ -5,8 +5,6 @@ users and of request headers, and nothing of password hashes and header values. 
 which may differ between machines. A key that is not set adds nothing, so that later versions give the same digests.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from hashlib import blake2b

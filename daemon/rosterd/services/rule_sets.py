@@ -4,11 +4,9 @@ A set adds to the rules of a service and never lifts one. So the result does not
 applying a set twice changes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, Literal, Self, TypeAlias, TypeVar
+from typing import Any, Final, Literal, Self, TypeAlias
 
 from pydantic import Field, model_validator
 
@@ -17,8 +15,6 @@ from rosterd.services import logins, rules
 from rosterd.services.networks import intersection
 from rosterd.services.spec import ServiceSettings
 from rosterd.values import Networks, Section
-
-Service = TypeVar("Service", bound=ServiceSettings)
 
 _USUAL_BURST: Final = 100
 
@@ -68,7 +64,9 @@ class Rulebook:
     sets: Mapping[str, RuleSet] = field(default_factory=dict)
     enforces_allow: bool = True
 
-    def apply(self, service: Service, names: Iterable[str], allow: Networks | None = None) -> Service | RuleProblem:
+    def apply[Service: ServiceSettings](
+        self, service: Service, names: Iterable[str], allow: Networks | None = None
+    ) -> Service | RuleProblem:
         """Return the service with the rules of these sets as well, and only for the clients in `allow`."""
         names = sorted(set(names))
         if unknown := [name for name in names if name not in self.sets]:

@@ -4,13 +4,11 @@ Services with equal rules share one set of lines in the template, and the map na
 further service with known rules is a map entry, and costs the requests of other services nothing.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from hashlib import blake2b
 from pathlib import PurePath
-from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Final
 
 from pydantic import AfterValidator, Field, PlainSerializer, PlainValidator, ValidationInfo, WithJsonSchema
 
@@ -24,20 +22,19 @@ from rosterd_node.shared.tags import plain_name
 if TYPE_CHECKING:
     from pydantic import BaseModel
 
-T = TypeVar("T")
 
 _ACCESS_KEYS: Final = ("allow", "basic_auth_file", "forward_auth", "rate_limit_per_s")
 MAX_HEADER_BYTES: Final = 4096
 _FRAMING: Final = frozenset({"connection", "content-length", "keep-alive", "te", "transfer-encoding", "upgrade"})
 
 
-def _not_for_canary(value: T, info: ValidationInfo) -> T:
+def _not_for_canary[T](value: T, info: ValidationInfo) -> T:
     if value and (main := info.data.get("canary_of")):
         raise ValueError(f"a canary has the rules of its main service: set it on {main}")
     return value
 
 
-def only_http(value: T, info: ValidationInfo) -> T:
+def only_http[T](value: T, info: ValidationInfo) -> T:
     if value and info.data.get("mode") == "tcp":
         raise ValueError("is for mode http: leave it out")
     return _not_for_canary(value, info)

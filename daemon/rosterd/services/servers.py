@@ -3,8 +3,6 @@
 A validator sees only the keys that precede its own in `ServiceSettings`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from ipaddress import ip_address
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The keys of a service, each declared once: its type, its description, and the marks of `keys`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from itertools import product

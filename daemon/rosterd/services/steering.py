@@ -1,7 +1,5 @@
 """The temporary changes to servers and routing that deploys, canaries and watches ask of the control loop. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import chain

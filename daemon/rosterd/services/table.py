@@ -5,8 +5,6 @@ mistake in the settings rejects the edit as a whole. Any later source reports an
 one bad tag holds up no other site.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property

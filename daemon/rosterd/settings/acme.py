@@ -1,7 +1,5 @@
 """The section `acme`, and what it changes in the section `tls`."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from ipaddress import ip_address

@@ -6,8 +6,6 @@ and rules have digests of their own. Every member can read it, so it covers no s
 tests/unit/settings/test_digest.py names the reason for each key that is left out, and fails for a key in neither list.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from rosterd.model.memo import once_for_each

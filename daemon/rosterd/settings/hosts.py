@@ -1,7 +1,5 @@
 """The section `hosts`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pydantic import Field

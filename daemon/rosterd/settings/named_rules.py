@@ -1,7 +1,5 @@
 """Gives the services and blocks of the settings the rule sets that they name, and checks their auth servers. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Annotated
 
@@ -9,14 +7,14 @@ from pydantic import AfterValidator, ValidationInfo
 
 from rosterd.services.declared.blocks import ANY_HOST, Block, DeclaredService
 from rosterd.services.routes import Route
-from rosterd.services.rule_sets import Rulebook, RuleProblem, RuleSet, Service
+from rosterd.services.rule_sets import Rulebook, RuleProblem, RuleSet
 from rosterd.services.spec import ServiceSettings
 from rosterd_node.shared.tags import plain_name
 
 RuleSets = Mapping[Annotated[str, AfterValidator(plain_name)], RuleSet]
 
 
-def with_named_rules(service: Service, info: ValidationInfo) -> Service:
+def with_named_rules[Service: ServiceSettings](service: Service, info: ValidationInfo) -> Service:
     if "rules" not in info.data:  # a set has a mistake of its own
         return service
     found = Rulebook(info.data["rules"]).apply(service, service.rules)

@@ -1,7 +1,5 @@
 """The section `notify`. `rosterd.notify` reads and checks the URLs, so that a wrong one never stops the balancer."""
 
-from __future__ import annotations
-
 from typing import Self
 
 from pydantic import Field, SecretStr, field_validator, model_validator

@@ -1,7 +1,5 @@
 """Finds the keys of the user's settings that have no effect, because a variable gives them another value."""
 
-from __future__ import annotations
-
 import os
 import sys
 import tomllib
@@ -53,7 +51,7 @@ def overridden_keys(settings_file: Path | None) -> list[OverriddenKey]:
     try:
         files, variables = read_sources(settings_file)
         return list(_overridden_keys(settings_file, files, variables))
-    except (SettingsError, ValidationError):
+    except SettingsError, ValidationError:
         return []
 
 

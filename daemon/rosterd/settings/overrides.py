@@ -1,7 +1,5 @@
 """Optional files whose keys replace those of the settings file, so that a small file can stand on shipped settings."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ An agent without a key refuses every key. So the key is used only on a machine t
 and only for the address of that agent.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from typing import Any, Final
@@ -33,6 +31,6 @@ def _is_package_agent(address: object) -> bool:
         variables = membership.parse_settings(membership.SETTINGS.read_text(encoding="utf-8", errors="replace"))
         its_host, its_port = split_host_port(variables.get("SERF_RPC_ADDRESS") or _USUAL_ADDRESS)
         host, port = split_host_port(str(address))
-    except (OSError, ValueError, membership.SettingsFileError):
+    except OSError, ValueError, membership.SettingsFileError:
         return False
     return port == its_port and host in (its_host, *_THIS_MACHINE)

@@ -1,11 +1,9 @@
 """The settings as a whole: rules between sections, derived values, and the comparison of two versions."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Annotated, Final, Self, TypeVar
+from typing import Annotated, Final, Self
 
 from pydantic import AfterValidator, BaseModel, Field, PrivateAttr, WrapValidator, model_validator
 
@@ -44,8 +42,6 @@ from rosterd.settings.sections import (
     TlsSettings,
 )
 from rosterd.values import FewServices, Section, bind_endpoints
-
-S = TypeVar("S", bound=Section)
 
 _Service = Annotated[ServiceSettings, AfterValidator(with_named_rules)]
 
@@ -292,7 +288,7 @@ def sharing_unchanged(old: Settings, new: Settings) -> Settings:
     return shared
 
 
-def _old_if_same(old: S | None, new: S) -> S:
+def _old_if_same[S: Section](old: S | None, new: S) -> S:
     """`==` overlooks the order of a table, and whether a key was given with its default."""
     if old is not None and old == new and _as_given(old) == _as_given(new):
         return old

@@ -4,8 +4,6 @@ Every request goes to that server, whatever a page or a redirect names. No link 
 effect.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
@@ -136,7 +134,7 @@ class Browser:
             return _Response(url, await status_of(self.server, asking, headers))
         try:
             return await self._get_by_h1(url, path, {"host": host, **headers})
-        except (aiohttp.ClientError, OSError, ValueError):
+        except aiohttp.ClientError, OSError, ValueError:
             return _Response(url, NO_RESPONSE)
 
     def _headers(self, url: URL, accept: str, prefix: str) -> dict[str, str]:

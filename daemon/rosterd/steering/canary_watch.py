@@ -4,8 +4,6 @@ Each balancer judges its own requests. One that has a rollback repeats it in the
 others take it over if they have the same release. So a standby balancer agrees, and so does one that starts later.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Deploys, canaries and watches, as the one object that the control loop calls."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import partial

@@ -4,8 +4,6 @@ A balancer returns to the old version by itself as soon as its own requests show
 faster than asking, and works after `rosterd-deploy` has died.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence

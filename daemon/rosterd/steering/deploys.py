@@ -1,7 +1,5 @@
 """Owns the deploys that this balancer knows: grants their locks, keeps them on disk, and responds to their query."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, replace

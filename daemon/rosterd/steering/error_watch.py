@@ -1,7 +1,5 @@
 """Feeds `releases.degradation` with the samples of the traffic recorder, logs its verdicts, and keeps what is usual."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping
 
 import structlog

@@ -3,8 +3,6 @@
 HAProxy gets the new check only when the last old member has gone. That is too late for a deploy to fail on it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Counts requests for the commands that watch new servers, and responds to `serf/queries/watch_query.py`."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field

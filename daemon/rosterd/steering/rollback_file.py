@@ -1,7 +1,5 @@
 """The rollbacks of canaries in the state directory, so that a restart does not return traffic to a worse one."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final

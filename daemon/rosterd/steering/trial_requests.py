@@ -1,7 +1,5 @@
 """Rehearses a path on both versions of a deploy before its switch, and responds to the query for that."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace

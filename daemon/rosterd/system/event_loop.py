@@ -1,7 +1,5 @@
 """The event loop, and what keeps it responsive: threads, slices, aligned timers and short garbage collections."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import socket
@@ -13,7 +11,7 @@ from contextvars import ContextVar
 from functools import partial
 from selectors import BaseSelector
 from threading import Thread
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 
 class EventLoop(asyncio.SelectorEventLoop):
@@ -73,13 +71,11 @@ async def pause(interval_s: float) -> None:
     await asyncio.sleep(next_time(now, interval_s) - now)
 
 
-T = TypeVar("T")
-
 MAX_AT_ONCE: Final = 200
 """Members or servers that a function may process in the event loop: a few milliseconds of work."""
 
 
-async def in_thread(number: int, function: Callable[[], T]) -> T:
+async def in_thread[T](number: int, function: Callable[[], T]) -> T:
     """Run a function that processes `number` members or servers; offload it to a thread if they are many.
 
     The function must not log, wait or use the event loop. It may read only immutable values, and may change only
@@ -88,7 +84,7 @@ async def in_thread(number: int, function: Callable[[], T]) -> T:
     return function() if number <= MAX_AT_ONCE else await asyncio.to_thread(function)
 
 
-async def to_its_end(work: Callable[[], T]) -> T:
+async def to_its_end[T](work: Callable[[], T]) -> T:
     """Do the work in a thread, and return its result.
 
     A cancelled caller waits for its end, since a thread cannot be cancelled.
@@ -116,7 +112,7 @@ def work_in_background() -> None:
     _REST_S.set(BACKGROUND_REST_S)
 
 
-async def in_slices(items: Iterable[T]) -> list[T]:
+async def in_slices[T](items: Iterable[T]) -> list[T]:
     """Collect a slow iterable, yielding to the event loop after each slice of time."""
     found: list[T] = []
     until = time.monotonic() + SLICE_S
@@ -144,7 +140,7 @@ class LongSteps:
             self._before = self._newest
             self._newest = changes
 
-    async def run(self, step: Callable[[], T], number: int = 0) -> T:
+    async def run[T](self, step: Callable[[], T], number: int = 0) -> T:
         """Run a step that processes the changed servers, and `number` others."""
         return await in_thread(max(self._before, self._newest, number), step)
 

@@ -4,8 +4,6 @@ Each reader has one thread, which is kept between requests because starting one 
 hangs, further requests fail at once. It is a daemon thread, so it cannot keep the process from exiting.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading
@@ -13,13 +11,11 @@ import weakref
 from collections.abc import Callable
 from functools import partial
 from queue import SimpleQueue
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from rosterd.errors import RosterdError
 
 DEADLINE_S = 5.0
-
-T = TypeVar("T")
 
 
 class FilesHang(Exception):
@@ -38,7 +34,7 @@ class FileReader:
         self._has_thread = False
         weakref.finalize(self, self._jobs.put, None).atexit = False  # ends the thread
 
-    async def run(self, read: Callable[[], T]) -> T:
+    async def run[T](self, read: Callable[[], T]) -> T:
         """Return or raise what `read` does; FilesHang if it does neither in time, or an earlier one has not ended."""
         if self._running is not None and not self._running.has_ended:
             raise FilesHang(_hang(self._deadline_s))
@@ -65,7 +61,7 @@ class FileReader:
         return job.result()
 
 
-def read_within(read: Callable[[], T], deadline_s: float = DEADLINE_S) -> T:
+def read_within[T](read: Callable[[], T], deadline_s: float = DEADLINE_S) -> T:
     """Return or raise what `read` does; FilesHang if it does neither in time. For callers without an event loop."""
     done = threading.Event()
     job = _Job(read, done.set)
@@ -96,7 +92,7 @@ def _hang(deadline_s: float) -> str:
     return f"not read within {deadline_s:g} s: is the file system responding?"
 
 
-class _Job(Generic[T]):
+class _Job[T]:
     def __init__(self, read: Callable[[], T], wake: Callable[[], object]) -> None:
         self._read = read
         self._wake = wake

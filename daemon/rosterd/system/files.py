@@ -2,8 +2,6 @@
 
 # ruff: noqa: PLC0414  the daemon takes all its operations on files from here, and shares the writer with the nodes
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

@@ -1,7 +1,5 @@
 """What keepalived's configuration says about HAProxy, if `rosterd init --vip` has written it."""
 
-from __future__ import annotations
-
 import re
 from ipaddress import ip_address
 from pathlib import Path

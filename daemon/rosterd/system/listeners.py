@@ -1,7 +1,5 @@
 """The TCP sockets that listen in this network namespace, and the processes that hold them."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

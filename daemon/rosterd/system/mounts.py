@@ -4,8 +4,6 @@ Such a mount stays with the inode that it began with. `sed -i`, git and many edi
 delete the old one or rename it to a backup. The kernel's table of mounts shows both.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """This machine's addresses, their changes, and the TCP connections to them."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import socket

@@ -1,7 +1,5 @@
 """Resource limits of this process: core dumps, descriptors, memory."""
 
-from __future__ import annotations
-
 from resource import RLIM_INFINITY, RLIMIT_CORE, RLIMIT_NOFILE, getrlimit, setrlimit
 
 import psutil

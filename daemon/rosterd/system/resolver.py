@@ -1,7 +1,5 @@
 """Host names as this machine resolves them."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket
@@ -85,6 +83,6 @@ async def addresses_of(name: str) -> tuple[str, ...]:
     """Return the addresses of a name, the preferred one first; none if it does not resolve. It has no deadline."""
     try:
         answers = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
-    except (OSError, ValueError):  # a label that is too long is a ValueError
+    except OSError, ValueError:  # a label that is too long is a ValueError
         return ()
     return tuple(str(where[0]) for *_, where in answers)

@@ -9,8 +9,6 @@ Rules:
 Source: sd_notify(3). The protocol is one datagram of KEY=VALUE lines, too simple to need a library.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Mapping
 

@@ -1,7 +1,5 @@
 """The signals by which `rosterd reload` reaches the daemon. Only its own user and root may send them."""
 
-from __future__ import annotations
-
 import signal
 from typing import Final
 

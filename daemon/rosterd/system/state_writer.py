@@ -7,25 +7,21 @@
 So a write whose failure makes a command fail does not belong here, since it must not happen later.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Generic, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 from rosterd.system.event_loop import pause
 from rosterd.system.file_reader import FilesHang
-
-T = TypeVar("T")
 
 RETRY_EVERY_S: Final = 1.0
 
 InThread: TypeAlias = Callable[[Callable[[], None]], Awaitable[None]]
 
 
-class StateWriter(Generic[T]):
+class StateWriter[T]:
     """Keeps one file up to date with a value that is not None, and that nobody changes in place.
 
     `write` blocks, and raises OSError or ValueError. `report` logs such an error.
@@ -115,7 +111,7 @@ class StateWriters:
         self._writers: dict[Path, StateWriter[Any]] = {}
         self._failed = asyncio.Event()
 
-    def add(
+    def add[T](
         self,
         path: Path,
         write: Callable[[T], None],

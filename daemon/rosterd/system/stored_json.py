@@ -1,24 +1,20 @@
 """JSON files in the state directory. Each has a format version; one that is newer or damaged is never replaced."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from rosterd import compat
 from rosterd.system.files import MAX_BYTES, read_regular, replace_file
-
-T = TypeVar("T")
 
 OF_DAMAGE: Final = (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError)
 """What the decoding of unexpected JSON raises."""
 
 
 @dataclass(frozen=True, slots=True)
-class StoredJson(Generic[T]):
+class StoredJson[T]:
     """`decode` turns the file's object into a value."""
 
     path: Path

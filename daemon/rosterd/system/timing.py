@@ -1,7 +1,5 @@
 """Exponential back-off. Pure: randomness is an argument."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 

@@ -1,7 +1,5 @@
 """Listens to the VRRP advertisements of other machines (RFC 5798). It sends nothing, and needs root."""
 
-from __future__ import annotations
-
 import select
 import socket
 import time

@@ -5,8 +5,6 @@ literal at the call site; everything else is a field. Secrets never reach a fiel
 does not print them, and tracebacks omit local variables.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

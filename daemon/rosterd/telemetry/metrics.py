@@ -4,8 +4,6 @@ The registry is the daemon's own, not the library's global one. Counters start a
 of values: never a member's or server's name. Names follow https://prometheus.io/docs/practices/naming/.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import selectors

@@ -4,8 +4,6 @@ A trace begins with the first trigger after HAProxy was in sync, and ends when i
 meanwhile carries its id, such as `7f3a.12`: a prefix for the process, and a number.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import count

@@ -13,8 +13,6 @@ While no active server is sure to stay up, as in a trial of panic mode, all of t
 Only the servers that have changed are visited, unless the change moves the weights of all.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, field, replace

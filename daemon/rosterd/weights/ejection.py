@@ -7,8 +7,6 @@
 - At most `max_ejected_ratio` of the servers are ejected, the worst first, and never all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from math import sqrt

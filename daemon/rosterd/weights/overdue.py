@@ -12,8 +12,6 @@ none of its checks has been slow in that time.
   check is slow gets a second one from the daemon. If that passes, HAProxy's check is *lost*, and is no longer overdue.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from math import inf

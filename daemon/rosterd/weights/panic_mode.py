@@ -8,8 +8,6 @@
 - The check of a server that is alone is tried once the daemon's own request, like that of the check, succeeds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias

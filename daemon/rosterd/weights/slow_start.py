@@ -8,8 +8,6 @@ its starts.
 - Servers that take traffic when the daemon starts are warm. So are those in panic mode: the others need their help.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Mapping
 from dataclasses import dataclass, field
 from math import inf

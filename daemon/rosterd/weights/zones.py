@@ -10,8 +10,6 @@
   time is not known yet is with the farthest ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from math import fsum, isclose

@@ -1,7 +1,5 @@
 """What everything that changes a project's containers needs to know about the command that is running."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field

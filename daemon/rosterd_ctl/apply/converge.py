@@ -4,8 +4,6 @@ It trusts no earlier operation. It compares the desired state with what the host
 missing, removes what is obsolete, and takes the outcome from a verification.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ A site may name its worker only in a file that rosterctl cannot read, such as a 
 counts too: a site can use it only if it accepts connections, and may use it if it accepts them on a common network.
 """
 
-from __future__ import annotations
-
 from rosterd_ctl.project.graphs import inverted, reachable
 from rosterd_ctl.project.host_names import mentioned_hosts
 from rosterd_ctl.project.kinds import has_route

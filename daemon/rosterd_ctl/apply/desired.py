@@ -4,8 +4,6 @@ It follows from the history and the ledger, and not from the operations that wer
 recovers the release has the same desired state.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

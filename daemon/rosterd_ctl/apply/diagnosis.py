@@ -1,7 +1,5 @@
 """What is shown of a container that has failed or was killed, before it is removed."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rosterd_ctl.apply.log_excerpt import READ_LINES, WITHOUT_REPEATS, excerpt, gist

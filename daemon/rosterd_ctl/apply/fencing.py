@@ -1,7 +1,5 @@
 """Keeps the rivals of a data service from running beside it. `state/rivals.py` says what a rival is."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Final
 

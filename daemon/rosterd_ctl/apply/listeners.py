@@ -1,7 +1,5 @@
 """Says where a new version listens, if that is not where its requests go."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rosterd_ctl.project.model import Kind, Service

@@ -1,7 +1,5 @@
 """Shortens the log of a failed container, which has its crash once for each restart. Pure."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Shows a migration while it runs. rosterctl never stops one half way, so it may outlast its release."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 This follows the containers and not the steps, so it is the same for a switch, an undo and a recovery.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Collection, Iterator, Sequence

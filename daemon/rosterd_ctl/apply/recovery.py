@@ -1,7 +1,5 @@
 """Ends the release of a command that has died."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from rosterd_ctl.apply.context import ApplyContext

@@ -8,8 +8,6 @@
 Scripts may read the first words of the last line, so those never change. Only the verification says what runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from rosterd_ctl.apply.desired import DesiredService, Version

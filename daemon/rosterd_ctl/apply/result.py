@@ -1,7 +1,5 @@
 """How a release has ended, as a value. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 

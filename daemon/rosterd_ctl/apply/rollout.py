@@ -4,8 +4,6 @@ Nothing old is removed until everything new has passed and the history says so. 
 there can therefore undo it, or finish it.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace

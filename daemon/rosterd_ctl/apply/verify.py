@@ -3,8 +3,6 @@
 Every outcome comes from here. To verify a project without a release, use `desired.unchanged_state`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final

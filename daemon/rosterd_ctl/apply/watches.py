@@ -4,8 +4,6 @@ A balancer does that as a deploy in place: it rehearses the site before the firs
 and watches it once the last one accepts connections. It moves no request, so a run that dies leaves nothing there.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """The findings about the checkout and its builds, which a deploy has before its plan."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from rosterd_ctl.checks.finding import Finding

@@ -1,7 +1,5 @@
 """What the user has agreed to beforehand: by `--yes`, by `--accept`, or by a service's `x-rosterd.accept`. Pure."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Mapping, Sequence

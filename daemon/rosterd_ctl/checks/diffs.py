@@ -1,7 +1,5 @@
 """Runs `docker diff` in the background. It walks a container's whole image, which takes seconds for an ordinary app."""
 
-from __future__ import annotations
-
 import threading
 import time
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the files that an app has stored in its container, and that end with it."""
 
-from __future__ import annotations
-
 import posixpath
 import time
 from collections.abc import Iterable, Iterator, Sequence

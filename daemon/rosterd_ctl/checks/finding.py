@@ -1,7 +1,5 @@
 """What a check has found. Its weight is in the table. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 

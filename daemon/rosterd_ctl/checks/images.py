@@ -1,7 +1,5 @@
 """Checks for images that are older than what runs, or than what their registry has. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

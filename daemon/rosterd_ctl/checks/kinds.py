@@ -3,8 +3,6 @@
 The ids are public for good. `tools/reference/checks.toml` has their meanings, for the manual.
 """
 
-from __future__ import annotations
-
 from enum import Enum, StrEnum
 from typing import Final
 

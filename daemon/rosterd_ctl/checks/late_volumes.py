@@ -1,7 +1,5 @@
 """Decides what becomes of the files that a new mount covers: a copy, a question or a refusal. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The daemon's own constants would be slow to import. A test keeps these equal to them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

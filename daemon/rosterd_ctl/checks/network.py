@@ -1,7 +1,5 @@
 """Checks the networks and the published ports. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

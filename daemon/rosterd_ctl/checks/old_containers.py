@@ -1,7 +1,5 @@
 """Finds what a service lacks because an older rosterctl has created its containers. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from rosterd_ctl.checks.finding import Finding

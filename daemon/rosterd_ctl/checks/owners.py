@@ -1,7 +1,5 @@
 """Finds the files in a service's storage that its user cannot write. Empty storage is given to that user."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from rosterd_ctl.checks.finding import Finding

@@ -1,7 +1,5 @@
 """Finds out before the first step what Compose or a host would refuse in the middle of a release."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from rosterd_ctl.checks.finding import Finding

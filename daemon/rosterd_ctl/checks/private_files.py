@@ -1,7 +1,5 @@
 """Says who can read the files that are private in the checkout."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Refuses a deploy that would leave a service more open than its file says. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from rosterd_ctl.checks.finding import Finding

@@ -3,8 +3,6 @@
 Docker's networks end at their host. So the name of such a service leads to its host, where its port is published.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from rosterd_ctl.checks.finding import Finding

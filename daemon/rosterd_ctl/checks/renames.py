@@ -1,7 +1,5 @@
 """Checks that a service takes no route and no data from one that may be its earlier name. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 
 from rosterd_ctl.checks.finding import Finding

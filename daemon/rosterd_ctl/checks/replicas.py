@@ -4,8 +4,6 @@ Twins are two data services with one source, one database port and one command, 
 two writers, such as a database and its backup, are usually meant.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Gives each finding its level, and prints it, asks it or refuses the command."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Runs the checks that need nothing but the plan and the survey. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rosterd_ctl.checks import (

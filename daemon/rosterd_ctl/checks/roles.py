@@ -1,7 +1,5 @@
 """What a plan asks or tells the user where the role of a service may be wrong. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from rosterd_ctl.checks.finding import Finding

@@ -1,7 +1,5 @@
 """Checks the labels: whether they are valid, whose routes they claim, and whom they let in. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from rosterd_ctl.checks.finding import Finding

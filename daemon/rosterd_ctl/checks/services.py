@@ -1,7 +1,5 @@
 """Checks the services and hosts that come and go, and the containers that are in their way. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -3,8 +3,6 @@
 Docker's DNS answers with any container that has the name, on any network of the container that asks.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Without a common role, a balancer refuses the second claim of a route. With one, it spreads the requests over both.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 

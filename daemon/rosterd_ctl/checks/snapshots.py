@@ -1,7 +1,5 @@
 """Checks whether a site can have its snapshot, and whether an undo would restore its data. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from rosterd_ctl.checks.finding import Finding

@@ -4,8 +4,6 @@ Docker fills a volume from an image only while the volume is empty. Static files
 therefore stay those of the first release.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from rosterd_ctl.checks.finding import Finding, first_of

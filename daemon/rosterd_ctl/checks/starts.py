@@ -3,8 +3,6 @@
 A successor writes the files of a start again, so their loss stops no command. All times are by the host's clock.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from rosterd_ctl.checks.stored_files import is_named_as_generated

@@ -1,7 +1,5 @@
 """Checks that each service keeps its volumes and folders, and takes no other project's. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from rosterd_ctl.checks.finding import Finding

@@ -1,7 +1,5 @@
 """Which of the files that a container has written outside its mounts count as data. Pure."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Collection, Iterator, Sequence

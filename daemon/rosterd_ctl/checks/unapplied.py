@@ -1,7 +1,5 @@
 """What a user may expect a release to apply, although it does not. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Finds the files that a new mount would cover: those of a container's own, and those of an outer volume."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Checks the variables and secrets, which may come from the wrong checkout. No finding has a value. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from rosterd_ctl.checks.finding import Finding

@@ -7,8 +7,6 @@ inside its session, by which time the login is done. The other packages import a
 
 # ruff: noqa: PLC0415  late imports: see the package's docstring
 
-from __future__ import annotations
-
 import atexit
 import gc
 import os

@@ -2,8 +2,6 @@
 
 # ruff: noqa: PLC0415  late imports: see the package's docstring
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final

@@ -1,7 +1,5 @@
 """Standard output that is never lost without an error."""
 
-from __future__ import annotations
-
 import io
 import sys
 from typing import TYPE_CHECKING

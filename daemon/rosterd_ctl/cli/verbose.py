@@ -1,7 +1,5 @@
 """The option `--verbose`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice
 from typing import Final

@@ -1,7 +1,5 @@
 """Asks hosts whether they still have their addresses. `rosterd_node.hosts.admit` decides what follows."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from docker.errors import APIError

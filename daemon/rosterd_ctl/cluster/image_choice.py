@@ -4,8 +4,6 @@ Two builds of the same sources differ, so images are compared by their sources. 
 replacing each other's.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

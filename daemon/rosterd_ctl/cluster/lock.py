@@ -1,7 +1,5 @@
 """The lock of `rosterctl setup` on one host: a container's name. The container ends with its input, or in silence."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Iterator

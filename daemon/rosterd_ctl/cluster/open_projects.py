@@ -1,7 +1,5 @@
 """The projects that a balancer serves after the loss of the settings, as a file beside its new ones."""
 
-from __future__ import annotations
-
 import json
 import tomllib
 from collections.abc import Collection, Mapping

@@ -3,8 +3,6 @@
 `survey` only reads, `build` changes only this machine, and `send` gives the hosts their images.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """Decides what `rosterctl setup` does on each host, and in which order. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum

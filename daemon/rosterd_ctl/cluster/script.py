@@ -1,7 +1,5 @@
 """Runs `rosterd-host` here, against a host's engine. It starts the program that fits the release of the image."""
 
-from __future__ import annotations
-
 import gzip
 import subprocess
 import sys
@@ -82,7 +80,7 @@ def _back_up(command: Sequence[str], environ: Mapping[str, str]) -> int:
 def _is_whole_gzip(content: bytes) -> bool:
     try:
         return bool(gzip.decompress(content))
-    except (EOFError, gzip.BadGzipFile, zlib.error):
+    except EOFError, gzip.BadGzipFile, zlib.error:
         return False
 
 

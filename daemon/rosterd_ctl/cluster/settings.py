@@ -3,8 +3,6 @@
 Several projects share a balancer, so a file that only the balancer has stays there.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import tarfile

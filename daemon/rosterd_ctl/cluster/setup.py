@@ -3,8 +3,6 @@
 Like a deploy, it surveys, plans, locks and applies. Questions and builds take long, so they come before the lock.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence

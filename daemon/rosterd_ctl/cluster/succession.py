@@ -1,7 +1,5 @@
 """Gives a surviving host a balancer, in a cluster that has lost its last one."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final

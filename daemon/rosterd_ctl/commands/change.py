@@ -1,7 +1,5 @@
 """What a command that changes a project hands to `Session.carry_out`."""
 
-from __future__ import annotations
-
 import contextlib
 from abc import ABC, abstractmethod
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Runs the checks of a release, the quick ones first."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """`rosterctl deploy`: builds a checkout, and releases it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 

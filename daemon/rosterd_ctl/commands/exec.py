@@ -1,7 +1,5 @@
 """`rosterctl exec` and `rosterctl run`: a command of the user's, with the user's input and output."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import secrets

@@ -1,7 +1,5 @@
 """`rosterctl history`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Sequence
 

@@ -1,7 +1,5 @@
 """The second step of a session: connects to the named hosts, and finds the project's other hosts from their records."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The part of a release that changes the host of data: a move, its dry run, or the way back from a failed one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

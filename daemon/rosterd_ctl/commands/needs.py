@@ -3,8 +3,6 @@
 The declarations stand apart from the commands, since the login begins before a command's module is loaded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from enum import Enum, StrEnum, auto

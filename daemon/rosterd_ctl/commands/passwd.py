@@ -1,7 +1,5 @@
 """`rosterctl passwd`."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The first step of a session: from the user's options to the project's name and the URLs of its hosts."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace

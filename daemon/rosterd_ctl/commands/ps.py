@@ -1,7 +1,5 @@
 """`rosterctl ps`: a project's containers on all hosts."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection
 from dataclasses import asdict, dataclass

@@ -1,7 +1,5 @@
 """The change that a deploy, a rollback and a restart have in common: a planned release."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """`rosterctl restart`: gives services new containers, with the definitions of the kept release."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rosterd_ctl.checks.finding import Finding

@@ -1,7 +1,5 @@
 """`rosterctl rollback`: releases an earlier version again, from the history."""
 
-from __future__ import annotations
-
 from rosterd_ctl.commands.releaser import release_version
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.console import has_terminal, print_message

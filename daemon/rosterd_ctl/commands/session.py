@@ -4,8 +4,6 @@ A command declares its `Needs`, and gets a session. To read, it calls `survey`. 
 `Change` to `carry_out`, which alone gives out the locks.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence

@@ -1,7 +1,5 @@
 """`rosterctl setup`. Its hosts may be in no cluster yet, so `cluster/` connects to them and locks them itself."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rosterd_ctl.cluster import setup as cluster

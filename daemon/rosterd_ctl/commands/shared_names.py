@@ -1,7 +1,5 @@
 """The warning of the commands without a plan, for a name that leads to two projects."""
 
-from __future__ import annotations
-
 from rosterd_ctl.checks.shared_names import present_warnings
 from rosterd_ctl.commands.session import Session
 from rosterd_ctl.project.model import Project

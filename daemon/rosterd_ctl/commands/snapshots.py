@@ -1,7 +1,5 @@
 """`rosterctl snapshots`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rosterd_ctl.commands.session import Session

@@ -1,7 +1,5 @@
 """Looks for the stored files of the containers that a command removes, or advises to remove."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

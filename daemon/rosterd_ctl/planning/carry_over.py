@@ -1,7 +1,5 @@
 """What a service takes over from its last release, so that it makes no difference whose machine deploys. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final

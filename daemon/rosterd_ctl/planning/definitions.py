@@ -1,7 +1,5 @@
 """The Compose file from which one host's containers are created, and whether a container matches it. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -3,8 +3,6 @@
 That is only a worker or an auxiliary service. Any other stop is the user's step, which `checks/renames.py` names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 

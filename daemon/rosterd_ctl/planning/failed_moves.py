@@ -4,8 +4,6 @@ The history names a service's new host before anything starts there, since that 
 ledger remembers the old one, which still has the original.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 

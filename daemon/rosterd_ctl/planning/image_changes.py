@@ -1,7 +1,5 @@
 """The images that a release exchanges, and those among them that go back in time. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 

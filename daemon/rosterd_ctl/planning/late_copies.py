@@ -1,7 +1,5 @@
 """What `deploy --copy-data` copies into a late volume: a new mount over files that an app has stored. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from copy import deepcopy
 from dataclasses import dataclass

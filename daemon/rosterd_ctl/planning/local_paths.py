@@ -3,8 +3,6 @@
 It counts as a relative source, unless the project has it at an absolute path already.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the volumes and folders that are recorded, but gone. Docker would create them empty. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from rosterd_ctl.errors import Refused

@@ -1,7 +1,5 @@
 """What `deploy --copy-data` copies for the services that change their host. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 

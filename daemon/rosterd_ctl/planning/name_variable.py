@@ -4,8 +4,6 @@ It means the name after -p. But Compose 2.26 takes the other one, and so does ea
 that was released in that way keeps its definitions, and whichever Compose deploys it, its data stays where it is.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Collection, Iterator, Sequence
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """Which container `exec` enters, and which one `run` creates. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Final

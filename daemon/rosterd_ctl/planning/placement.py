@@ -3,8 +3,6 @@
 One rule stands above the Compose file: data stays where it is. What would move it is refused.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

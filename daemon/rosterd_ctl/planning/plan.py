@@ -1,7 +1,5 @@
 """From a project and what runs to the steps of a release. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Compares whom the labels of two versions of a site let in. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from rosterd_node.registrar.labels import PREFIX

@@ -1,7 +1,5 @@
 """Plans a restart: a release of the kept definitions, on the hosts where they run. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

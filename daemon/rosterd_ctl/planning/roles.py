@@ -4,8 +4,6 @@ The Compose file says what a service is today. The history makes sure that no ed
 an older image to a service that has run as data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

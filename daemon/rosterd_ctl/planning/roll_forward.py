@@ -1,7 +1,5 @@
 """What runs of a failed release if its undo has left a site down, as after a migration at the start. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from rosterd_ctl.planning.plan import Plan, Step

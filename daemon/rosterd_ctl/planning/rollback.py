@@ -1,7 +1,5 @@
 """To which release a rollback leads, and which migrations belong to that release. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto

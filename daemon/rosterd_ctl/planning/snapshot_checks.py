@@ -1,7 +1,5 @@
 """What a site's snapshot covers, and what stands in its way. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 
 from rosterd_ctl.hints import Hint, stop_job

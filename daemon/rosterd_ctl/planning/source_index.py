@@ -1,7 +1,5 @@
 """Finds who has mounted a volume or a path, without a search through all services. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from itertools import accumulate

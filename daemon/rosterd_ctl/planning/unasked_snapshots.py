@@ -3,8 +3,6 @@
 A third party's image may convert its data at the start, and no undo could then bring the old version back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -3,8 +3,6 @@
 A release may stop or leave out such a service by itself, so every doubt counts against it.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Which images a release builds, in which order, and under which names."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

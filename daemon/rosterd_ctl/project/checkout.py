@@ -1,7 +1,5 @@
 """The user's Compose files, read through `docker compose config`. It keeps development settings off the hosts."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import getpass

@@ -1,7 +1,5 @@
 """The configuration of Docker's client on this machine: its builders, and the proxy that it gives to containers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from pathlib import Path
@@ -41,5 +39,5 @@ def _folder(environ: Mapping[str, str]) -> Path:
 def _config(environ: Mapping[str, str]) -> Document:
     try:
         return dict(json.loads((_folder(environ) / _FILE).read_bytes()))
-    except (OSError, ValueError, TypeError, RecursionError):  # the client goes on without it too
+    except OSError, ValueError, TypeError, RecursionError:  # the client goes on without it too
         return {}

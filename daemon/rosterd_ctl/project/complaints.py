@@ -1,7 +1,5 @@
 """What Compose says about a project, without the values that it quotes. Any of them may be a password. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Runs Compose on a file that exists only in memory, since it has secrets."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

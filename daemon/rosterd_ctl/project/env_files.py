@@ -1,7 +1,5 @@
 """The files of `--env-file`. One may be a pipe, as in `--env-file <(decrypt ...)`, which can be read only once."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import tempfile

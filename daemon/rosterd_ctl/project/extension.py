@@ -4,14 +4,12 @@ A key is a field of one of the two classes, with the function that checks its va
 below `x-`, so a typing error would otherwise send a release to this machine.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from difflib import get_close_matches
-from typing import Any, TypeVar
+from typing import Any
 
 from rosterd_ctl.errors import Refused
 from rosterd_ctl.project.model import APP, EXTENSION, Document, Kind
@@ -94,9 +92,6 @@ class ServiceKeys:
     """The ids of the findings that are meant, and the paths that may end with its container."""
 
 
-Keys = TypeVar("Keys", ProjectKeys, ServiceKeys)
-
-
 def parse_project_keys(document: Document) -> ProjectKeys:
     """Return the keys at the top of a Compose file. Raises Refused."""
     return _parse(ProjectKeys, document, where="")
@@ -107,7 +102,7 @@ def parse_service_keys(name: str, service: Document) -> ServiceKeys:
     return _parse(ServiceKeys, service, where=f"{name}: ")
 
 
-def _parse(model: type[Keys], section: Document, where: str) -> Keys:
+def _parse[Keys: (ProjectKeys, ServiceKeys)](model: type[Keys], section: Document, where: str) -> Keys:
     for key in section.keys() - {EXTENSION}:
         if get_close_matches(key.lower(), [EXTENSION, "x-rosterctl"], cutoff=0.85):
             raise Refused(f"{where}{key} is not known: write {EXTENSION}")

@@ -1,7 +1,5 @@
 """Walks of the links between services. None follows each path, since there are exponentially many. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from graphlib import CycleError, TopologicalSorter

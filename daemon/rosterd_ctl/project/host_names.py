@@ -1,7 +1,5 @@
 """Finds the host names in a service's variables and command. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Final

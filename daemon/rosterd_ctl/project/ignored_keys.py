@@ -1,7 +1,5 @@
 """The keys of `x-rosterd` that Compose accepts, and that never reach rosterctl. Pure."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 

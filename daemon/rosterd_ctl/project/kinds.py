@@ -1,7 +1,5 @@
 """From Compose's resolved file to a project, in which each service has its kind. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Final

@@ -3,19 +3,15 @@
 These values name no path of the machine that has read the project, so the history can keep them for a rollback.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property, wraps
-from typing import Any, Final, TypedDict, TypeVar, cast
+from typing import Any, Final, TypedDict, cast
 
 from rosterd_ctl.project.graphs import inverted
 from rosterd_node.registrar.containers import Container
-
-T = TypeVar("T")
 
 Document = dict[str, Any]
 """A part of a Compose file, as `docker compose config` prints it."""
@@ -453,7 +449,7 @@ class Project:
         return [mount for mount in service.mounts if mount.store in written or mount.storage is Storage.DATA]
 
 
-def project_index(build: Callable[[Project], T]) -> Callable[[Project], T]:
+def project_index[T](build: Callable[[Project], T]) -> Callable[[Project], T]:
     """Run a function only once for each project, which keeps the result. Callers must not change that result.
 
     A question about one service uses such an index in place of a search through all services.

@@ -1,7 +1,5 @@
 """One spelling for what versions of Compose print differently, or cannot read back. Pure."""
 
-from __future__ import annotations
-
 import re
 from copy import deepcopy
 

@@ -4,8 +4,6 @@ A private file keeps its mode, and belongs to the user of its service. If that i
 another user cannot read it, as with plain Compose.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A seccomp profile is a file that Compose reads when it creates a container. A release carries its content."""
 
-from __future__ import annotations
-
 import re
 from copy import deepcopy
 from dataclasses import replace

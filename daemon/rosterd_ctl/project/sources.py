@@ -1,7 +1,5 @@
 """Sorts a checkout's mounts into data and files that travel, and packs the files."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import os

@@ -3,8 +3,6 @@
 Git stores no readers, so a clone under `umask 027` has the whole site closed, and its Compose file too.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from functools import cached_property

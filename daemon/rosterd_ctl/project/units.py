@@ -3,8 +3,6 @@
 An app is stored as a worker. All else follows from the stored project, so a rollback finds the same units.
 """
 
-from __future__ import annotations
-
 from rosterd_ctl.project import guesses
 from rosterd_ctl.project.graphs import inverted
 from rosterd_ctl.project.model import Kind, Project, Service, project_index

@@ -1,7 +1,5 @@
 """Reads from a proxy's configuration files to which hosts it passes requests. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

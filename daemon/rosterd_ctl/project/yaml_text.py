@@ -1,7 +1,5 @@
 """Reads the YAML of Compose files, and of what Compose prints."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Runs a command in a container with the user's input and output, as `docker exec --interactive` does."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Callable, Iterator, Sequence

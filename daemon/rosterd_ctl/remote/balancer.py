@@ -1,7 +1,5 @@
 """Asks the balancers what they serve, and tells the cluster which containers are retired."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Collection, Sequence

@@ -4,8 +4,6 @@ A balancer sends text, and does not know how the user has chosen the project. Wi
 preview would act on production.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from typing import Final

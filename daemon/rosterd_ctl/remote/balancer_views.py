@@ -1,7 +1,5 @@
 """From the balancers' status and members to what they serve of a project. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """The names of images while they are built. The engine may be a host, on which colleagues build at the same time."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import re

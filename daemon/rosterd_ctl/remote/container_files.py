@@ -1,7 +1,5 @@
 """Reads what a container has written outside its mounts. The engine does that, so the image needs no program."""
 
-from __future__ import annotations
-
 import contextlib
 import posixpath
 import tarfile

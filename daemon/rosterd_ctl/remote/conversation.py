@@ -1,7 +1,5 @@
 """Exchanges lines with a program for as long as it runs."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import threading

@@ -1,7 +1,5 @@
 """A Docker engine, through its API and through the command `docker`."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import io

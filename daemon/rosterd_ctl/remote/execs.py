@@ -4,8 +4,6 @@ A stream that closes proves nothing: sshd or a proxy may have closed it. `docker
 engine says whether a command has ended.
 """
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket
@@ -15,13 +13,11 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import docker
 from docker.errors import create_api_error_from_http_exception
 from requests import HTTPError, Response
-
-T = TypeVar("T")
 
 STDOUT: Final = 1
 _HEADER: Final = struct.Struct(">BxxxL")
@@ -165,7 +161,7 @@ class Stream:
         with contextlib.suppress(OSError):  # it has closed
             socket.socket.shutdown(self._socket, direction)  # the method of a TLS socket would also stop decrypting
 
-    def _when_ready(self, event: int, call: Callable[[Any], T], argument: object) -> T:
+    def _when_ready[T](self, event: int, call: Callable[[Any], T], argument: object) -> T:
         poll = select.poll()
         poll.register(self._descriptor, event)
         while True:

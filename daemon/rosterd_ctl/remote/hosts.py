@@ -1,7 +1,5 @@
 """The hosts of a project: connects to them, and reads what they have."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json

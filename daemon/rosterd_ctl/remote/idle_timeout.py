@@ -3,8 +3,6 @@
 A command that waits for input ends as soon as its stream is closed, often with 0, and before the engine can be asked.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

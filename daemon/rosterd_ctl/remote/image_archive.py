@@ -1,7 +1,5 @@
 """Shortens the archive of `docker save`. An engine loads one without the layers that it has already."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

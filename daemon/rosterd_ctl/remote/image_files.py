@@ -1,7 +1,5 @@
 """Reads what a folder of an image contains, to compare it with another image."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import io

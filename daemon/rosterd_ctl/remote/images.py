@@ -1,7 +1,5 @@
 """Recognises an image on any engine, and sends a host only the layers that it lacks."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json

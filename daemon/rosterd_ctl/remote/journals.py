@@ -1,7 +1,5 @@
 """Finds the SQLite journals that lie in a host's containers. `rosterd_node.lock.journals` says why they matter."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

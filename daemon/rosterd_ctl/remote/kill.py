@@ -1,7 +1,5 @@
 """Kills a command of `exec`. The engine has no call for that, and the command's image may have no `kill`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rosterd_ctl.errors import CtlError

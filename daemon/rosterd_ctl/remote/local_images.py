@@ -1,7 +1,5 @@
 """Builds or pulls the images of a project for the hosts' processor, on the engine that `docker` uses."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import posixpath

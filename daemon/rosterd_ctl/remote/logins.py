@@ -1,7 +1,5 @@
 """Opens the way to the hosts' engines. This needs no Docker SDK, and so can begin while that is being loaded."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -4,8 +4,6 @@ A HEALTHCHECK may count on that interval: one that ends in `|| kill 1` ends a co
 probe needs a sign that the container is up.
 """
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Runs commands on a host's folder of projects, which only root can read."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import PurePosixPath
 

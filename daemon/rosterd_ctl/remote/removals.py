@@ -3,8 +3,6 @@
 `commands/stored_files.py` adds to each such message which files that deletes.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from rosterd_ctl.errors import Refused

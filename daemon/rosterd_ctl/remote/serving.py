@@ -1,7 +1,5 @@
 """What the balancers make of a project's containers, as values. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final

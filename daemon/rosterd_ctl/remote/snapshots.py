@@ -1,7 +1,5 @@
 """Reads a project's snapshots on a host without its lock, so also during a release."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from typing import Final

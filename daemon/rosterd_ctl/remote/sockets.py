@@ -1,7 +1,5 @@
 """Finds out whether and where a container accepts connections, whatever its protocol is."""
 
-from __future__ import annotations
-
 import struct
 from dataclasses import dataclass
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """One login to a host with the system's `ssh`, which brings the socket of its engine to this machine."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 import socket

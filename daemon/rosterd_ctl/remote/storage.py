@@ -1,7 +1,5 @@
 """Reads and sets the owner of a volume or a folder, through a window: a container that mounts it, and never runs."""
 
-from __future__ import annotations
-
 import io
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """Lends the user's terminal to a command in a container."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import queue

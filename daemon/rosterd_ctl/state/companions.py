@@ -1,7 +1,5 @@
 """Which services a release has had side by side on one volume or folder, such as a database and its backup. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from rosterd_ctl.project.model import Service, Storage

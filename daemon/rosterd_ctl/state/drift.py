@@ -1,7 +1,5 @@
 """How the hosts differ from the last kept release, as after a `docker compose up` or a crash. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from rosterd_ctl.errors import Refused

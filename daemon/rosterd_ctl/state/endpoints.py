@@ -1,7 +1,5 @@
 """Services as Docker's DNS sees them: the names to which each answers, and those that it looks up. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple

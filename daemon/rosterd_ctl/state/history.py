@@ -3,8 +3,6 @@
 Each host of the project keeps a copy, which only root can read: the definitions have secrets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum

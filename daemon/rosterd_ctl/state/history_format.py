@@ -4,11 +4,9 @@ Its types are apart from those that rosterctl works with, so that no change to t
 field here: 0.5.0 drops what it does not know when it writes the file. New facts go into the ledger.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal
 
 from pydantic import TypeAdapter
 
@@ -19,8 +17,6 @@ from rosterd_ctl.state.history import History, Layout, Outcome, Release
 VERSION: Final = 1
 _RESTART: Final = 0
 """In `rollback_to`, it marks a restart. 0.5.0 keeps that value, and takes it for no rollback."""
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,12 +198,12 @@ def parse_history(content: bytes, where: str) -> History:
     return History(stored.serial, stored.layout.read(), tuple(release.read() for release in stored.releases))
 
 
-def parsed(form: TypeAdapter[T], version: int, content: bytes, where: str) -> T:
+def parsed[T](form: TypeAdapter[T], version: int, content: bytes, where: str) -> T:
     """Read a file of a project's folder. Raises Refused, whose message never quotes the content."""
     try:
         fields = json.loads(content)
         if fields["version"] > version:
             raise Refused(f"{where} was written by a newer rosterctl: upgrade yours")
         return form.validate_python(fields)
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         raise Refused(f"{where} is damaged: copy it from another host of the project, or move it away") from None

@@ -4,8 +4,6 @@ These types are the format of `ledger.json`, beside the history. A field may be 
 The ledger may be missing or behind, since 0.5.0 does not write it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Reads what else is on a project's networks. A project that shares no network costs no call to a host."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Owns the history and the ledger while the project is locked."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

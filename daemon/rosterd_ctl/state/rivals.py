@@ -4,8 +4,6 @@ A rival of a data service is a container of another data service of the project 
 writable, and that is no companion: no release has given that volume or folder to both. Mount targets do not matter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 

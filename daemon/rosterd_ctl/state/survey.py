@@ -1,7 +1,5 @@
 """Reads what the hosts have of a project."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Gives a host the images and files of a release, from this machine or from another host, and prunes old ones."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 A script that receives calls `unpack` to fill a hidden folder, and then moves the data into place.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ into a hidden folder, and moves the data into place only if it has the original'
 whatever becomes of this process.
 """
 
-from __future__ import annotations
-
 import contextlib
 import posixpath
 import subprocess

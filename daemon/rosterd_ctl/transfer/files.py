@@ -1,7 +1,5 @@
 """Puts a source that travels on a host, with the owner and the modes that its service needs."""
 
-from __future__ import annotations
-
 import io
 import posixpath
 import tarfile

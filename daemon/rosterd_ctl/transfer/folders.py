@@ -1,7 +1,5 @@
 """Gives a new data folder to the user who writes it. Docker would create it for root."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

@@ -3,8 +3,6 @@
 Other users of the host can reach such a path. So it is never made writable for all, and never changed once it exists.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 

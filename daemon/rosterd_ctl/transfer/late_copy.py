@@ -4,8 +4,6 @@ The app is down meanwhile, so the files do not pass through this machine: a cont
 engine for them. It moves them into place only once it has them all, and only if the storage is still empty.
 """
 
-from __future__ import annotations
-
 import contextlib
 import posixpath
 import threading

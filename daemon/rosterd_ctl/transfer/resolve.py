@@ -1,7 +1,5 @@
 """Completes a checkout's project with what only the images and the hosts can tell."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Runs the histories that `HISTORIES` names, such as `17-17`; by default `1-40`. Exit code 1 if one breaks the law."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -4,8 +4,6 @@ It follows Serf's `reconnect`, `reap` and `retryJoin`. `tests/contract/test_forg
 Gossip itself takes no time: agents that list each other and can reach each other have the same alive members.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from dataclasses import dataclass, field

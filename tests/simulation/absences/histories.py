@@ -1,7 +1,5 @@
 """The faults of a history, and its law. The same seed always leads to the same history."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -1,7 +1,5 @@
 """The machines of a history: plain nodes, Docker hosts and balancers. Each looks for the cluster in its own way."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from pathlib import Path

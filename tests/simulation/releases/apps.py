@@ -1,7 +1,5 @@
 """What the containers do with their data: a site with uploads, its database, its migration, and jobs."""
 
-from __future__ import annotations
-
 from tests.simulation.releases.docker import Behaviour
 from tests.simulation.releases.writes import ROWS, rows_in
 

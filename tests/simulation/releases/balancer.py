@@ -1,7 +1,5 @@
 """A model of one balancer, which gives the real state machine its facts. Each site has steady traffic."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, replace
 from functools import partial

@@ -1,7 +1,5 @@
 """A machine with Docker, and the `Engine` through which one command reaches it."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict
 from functools import partial
@@ -207,6 +205,6 @@ class FakeEngine(Engine):
                 self.api.machine.list_snapshots(arguments[-1], pipe)
             else:
                 self.api.machine.run_warden(arguments, pipe)
-        except (APIError, ConnectionError):
+        except APIError, ConnectionError:
             pipe.has_ended = True
         return pipe

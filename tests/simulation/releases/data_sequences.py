@@ -1,7 +1,5 @@
 """Seeded sequences of all commands that change something, on two projects whose visitors write. See `writes`."""
 
-from __future__ import annotations
-
 import random
 from copy import deepcopy
 from functools import partial

@@ -1,7 +1,5 @@
 """One host's Docker, with those calls of the SDK's `APIClient` that a release makes. Its files lie below `root`."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """The programs of rosterd's short-lived containers. They are the real ones, on the folder of a simulated host."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Stands between the simulated processes and this machine's programs, so that none reaches a real engine."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json

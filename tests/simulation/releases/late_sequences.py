@@ -5,8 +5,6 @@
 3. A write is lost only by a person's choice between that container and the copy, and either choice succeeds.
 """
 
-from __future__ import annotations
-
 import shutil
 from itertools import count
 

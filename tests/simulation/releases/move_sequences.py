@@ -3,8 +3,6 @@
 The laws of `writes` hold throughout, and either choice has to bring the project up on the chosen host.
 """
 
-from __future__ import annotations
-
 import shutil
 from copy import deepcopy
 from functools import partial

@@ -11,8 +11,6 @@ The person stops what a message names. In some sequences, both names of the data
 5. No rollback is refused for a backup, and none stops one.
 """
 
-from __future__ import annotations
-
 import random
 import re
 from functools import partial

@@ -1,7 +1,5 @@
 """Threads in virtual time. One runs at a time, in a fixed order, and the clock moves only while all of them wait."""
 
-from __future__ import annotations
-
 import _thread
 import contextlib
 import math

@@ -7,8 +7,6 @@
 5. A site is served again once its hosts are back, before anyone runs a command.
 """
 
-from __future__ import annotations
-
 import random
 import tempfile
 from contextlib import closing

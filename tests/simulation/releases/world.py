@@ -1,7 +1,5 @@
 """The project `shop` on a laptop, and the hosts web1 and web2. web1 has the balancer and the database."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Callable

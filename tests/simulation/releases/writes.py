@@ -8,8 +8,6 @@
 6. A move that is given up leaves the new host's writes behind only after a question, and deletes none.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import cache

@@ -1,7 +1,5 @@
 """Clients of the admin interface."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Answers shared by several clients. An answer is never older than the request for it."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """`/v1/events` over HTTP: a list or a stream of events."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

@@ -1,7 +1,5 @@
 """`/v1/explain` over HTTP."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """`/metrics` in each format that Prometheus may request."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import aiohttp

@@ -1,7 +1,5 @@
 """Old workers in the status. A worker without an answer does not hide the others."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The OpenAPI description is complete, and the answers match it."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

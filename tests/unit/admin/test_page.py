@@ -1,7 +1,5 @@
 """The web page: its markup, its files and its security headers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from html.parser import HTMLParser

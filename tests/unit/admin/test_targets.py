@@ -1,7 +1,5 @@
 """`/v1/targets` over HTTP."""
 
-from __future__ import annotations
-
 import http.client
 import json
 from contextlib import closing

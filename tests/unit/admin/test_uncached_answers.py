@@ -1,7 +1,5 @@
 """Answers that are made for a single client."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

@@ -1,7 +1,5 @@
 """Certificates for HTTPS in the status and among the troubles."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

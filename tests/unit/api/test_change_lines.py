@@ -1,7 +1,5 @@
 """Events as sentences, and the list of recent changes."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.api.changes import changes, sentence

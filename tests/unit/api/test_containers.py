@@ -1,7 +1,5 @@
 """What the status and the explanations say about the containers of Docker hosts, and about their sites."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A deploy is one entry of the recent changes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 import pytest

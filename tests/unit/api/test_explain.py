@@ -1,7 +1,5 @@
 """Explanations why a node gets traffic or does not."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """The results of `rosterd drain`, `maint` and `ready`, as JSON and as error lines."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.api.node_states import command_on_node, last_servers, refusals, states_answer, too_few_left

@@ -3,8 +3,6 @@
 tests/faults/test_drain_and_roll.py has the rest.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """HAProxy's old workers in the status."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

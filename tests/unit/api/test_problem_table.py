@@ -1,13 +1,11 @@
 """Each row of the table of problems reaches the status, the metrics, the alerts, the log and the help."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
+from typing import is_typeddict
 
 import pytest
 from structlog.testing import capture_logs
-from typing import is_typeddict
 
 from rosterd.admin.metrics import MetricsCollector
 from rosterd.admin.problem_watch import ProblemWatch

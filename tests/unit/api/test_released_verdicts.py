@@ -4,8 +4,6 @@
 the exit code beside each earlier scene, and a digest of the texts of these pairs. Change the code, never the record.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import io

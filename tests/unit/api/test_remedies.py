@@ -1,7 +1,5 @@
 """Remedies for each kind of trouble."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

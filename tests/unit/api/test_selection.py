@@ -1,7 +1,5 @@
 """Pages of a table: no row is missed or listed twice, and an invalid parameter is named in the error."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Servers in the status."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Status and events as text, for the page and the commands."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

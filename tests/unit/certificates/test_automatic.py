@@ -1,7 +1,5 @@
 """Automatic certificates beside the operator's files."""
 
-from __future__ import annotations
-
 from rosterd.certificates.automatic import map_commands, map_entries, of_operator, with_automatic
 from rosterd.certificates.changes import BadCertificate, Certificate, path_of, wanted
 from rosterd.paths import DEFAULT_CERTIFICATE

@@ -1,7 +1,5 @@
 """The certificates that HAProxy should serve, and the changes that lead to them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Copies of the certificates on disk, from which HAProxy starts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from rosterd.certificates.changes import changes_of_copies, path_of

@@ -1,7 +1,5 @@
 """The layouts of certificate folders, and the verdict on settings that name one."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The certificate copies for the next start of HAProxy, tested with a fake HAProxy."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import time

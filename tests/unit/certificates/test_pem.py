@@ -1,7 +1,5 @@
 """Reading a certificate file. The file is used as a whole or not at all."""
 
-from __future__ import annotations
-
 import random
 import ssl
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The parts of `rosterd handover` that need no shared address."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -3,8 +3,6 @@
 It is found even if other settings are invalid, because the daemon keeps running.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

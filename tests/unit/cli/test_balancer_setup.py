@@ -1,7 +1,5 @@
 """Files written by `rosterd init`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from rosterd.cli.setup.balancer_setup import write_settings

@@ -1,7 +1,5 @@
 """`rosterd plan` reports no difference for weights and states that the daemon adjusts by itself."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from ipaddress import IPv4Address

@@ -1,7 +1,5 @@
 """The questions of `rosterd init`, and the lines that the answers change in the settings file."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Callable
 from pathlib import Path

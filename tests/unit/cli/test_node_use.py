@@ -1,7 +1,5 @@
 """How the verdicts of the balancers add up."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

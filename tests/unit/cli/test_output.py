@@ -1,7 +1,5 @@
 """Output of the commands for people."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """The state of the nodes after `rosterd roll` has stopped."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

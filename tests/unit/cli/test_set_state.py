@@ -1,7 +1,5 @@
 """`rosterd drain`, `maint` and `ready`: results are on standard output, nodes without the state on standard error."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

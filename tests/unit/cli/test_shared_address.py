@@ -1,7 +1,5 @@
 """The configuration with which keepalived moves one address between balancers."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address, ip_interface
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The display of `rosterd top` for terminals of any size."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """When a watch ends, what it concludes, and what it accepts from the network."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

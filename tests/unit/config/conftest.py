@@ -1,7 +1,5 @@
 """Rules for the tests that render in a process."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Edits of settings and template, with real files and a clock that the test moves."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """The files that an operator edits, and the last good template."""
 
-from __future__ import annotations
-
 import asyncio
 import stat
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The first blueprint of a daemon: the template on disk, or the last good one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

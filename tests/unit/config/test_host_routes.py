@@ -1,7 +1,5 @@
 """Routes from host names to services, in the order in which they are matched."""
 
-from __future__ import annotations
-
 from rosterd.config.templates.template_types import Route
 from rosterd.config.templates.template_variables import routes, wildcard_labels
 from rosterd.settings import ServiceSettings

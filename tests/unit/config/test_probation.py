@@ -1,7 +1,5 @@
 """The probation of an edit: HAProxy has to stay alive with it."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.config.revision import ConfigRevision

@@ -1,7 +1,5 @@
 """The loop of the rendering process, run in the test's process: requests are sent before it starts."""
 
-from __future__ import annotations
-
 import pickle
 import socket
 

@@ -1,7 +1,5 @@
 """Rendering in a separate process: errors, and the recovery after them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import resource

@@ -1,7 +1,5 @@
 """Blueprints: the settings and the template that belong together."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 import pytest

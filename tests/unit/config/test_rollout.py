@@ -1,7 +1,5 @@
 """The rollout: settings and template in force after each step."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

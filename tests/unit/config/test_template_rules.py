@@ -1,7 +1,5 @@
 """Rules for templates: each broken rule is reported with its line and a remedy."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Rendering: reviewed configurations, errors that name a line, and the digest of everything except the servers."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv6Address, ip_network

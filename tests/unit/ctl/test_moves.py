@@ -1,7 +1,5 @@
 """What `deploy --copy-data` plans to copy, and what it refuses."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

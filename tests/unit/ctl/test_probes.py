@@ -1,7 +1,5 @@
 """rosterctl's own runs of a HEALTHCHECK, and the time that it allows one."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """A project as `docker compose config` prints it, and hosts on which a plan takes effect at once."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import replace
 from itertools import count

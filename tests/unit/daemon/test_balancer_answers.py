@@ -1,7 +1,5 @@
 """Which answers to a query between balancers are accepted. Any member can send answers, and any number of them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

@@ -1,7 +1,5 @@
 """What happens to the daemon when one of its parts fails."""
 
-from __future__ import annotations
-
 import asyncio
 
 from structlog.testing import capture_logs

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import stat
 from ipaddress import IPv4Network
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Logs of a collector: the search for it, and following its file with the real program."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Descriptions by the container engine, lines of the collector, and the package mirror of the base image."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

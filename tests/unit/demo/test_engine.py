@@ -1,7 +1,5 @@
 """Removal of a Compose project, with a program in place of docker that records its commands."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from demo.traffic.haproxy_view import HAProxyUnreadableError, Master, ServerView, parse_master, parse_servers

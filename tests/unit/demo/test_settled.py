@@ -1,7 +1,5 @@
 """Detection of a balancer that has settled, from the answers of its rosterd."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -3,8 +3,6 @@
 A suite without an executed test, or with another version, fails.
 """
 
-from __future__ import annotations
-
 import io
 import os
 from pathlib import Path

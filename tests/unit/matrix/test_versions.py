@@ -1,7 +1,5 @@
 """The tested versions, their sources, and the check of the running version."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

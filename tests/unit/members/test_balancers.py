@@ -1,7 +1,5 @@
 """Balancers among the members."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address
 
 from rosterd.members.table import EMPTY, UNKNOWN_BALANCERS, balancers_of

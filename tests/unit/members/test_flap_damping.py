@@ -1,7 +1,5 @@
 """Flap damping: members that leave and join repeatedly are damped for a while."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Container, Mapping
 from ipaddress import IPv4Address

@@ -1,7 +1,5 @@
 """The containers in the hosts' lists as members: their statuses, their names in commands, and their servers."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 import pytest

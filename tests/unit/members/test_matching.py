@@ -1,7 +1,5 @@
 """The services of a member are found by its tags, with the same result as a comparison with each service."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

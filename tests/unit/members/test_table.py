@@ -1,7 +1,5 @@
 """The member table: each transition of a member, and a model of all of them together."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 from dataclasses import replace
 from random import Random

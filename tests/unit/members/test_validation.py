@@ -1,7 +1,5 @@
 """Records from the network are parsed into types, or the member is quarantined."""
 
-from __future__ import annotations
-
 import re
 from ipaddress import IPv4Address, IPv6Address
 

@@ -1,7 +1,5 @@
 """Desired servers, those in the file and those that run are compared by their digests."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from ipaddress import IPv4Address

@@ -1,7 +1,5 @@
 """Mappings with shared entries behave like dicts, and their differences are found."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from weakref import ref
 

@@ -6,7 +6,9 @@ import pkgutil
 import pytest
 
 PACKAGES = map(importlib.import_module, ("rosterd_node", "haproxy", "compose.containers"))
-MODULES = [each.name for package in PACKAGES for each in pkgutil.walk_packages(package.__path__, f"{package.__name__}.")]
+MODULES = [
+    each.name for package in PACKAGES for each in pkgutil.walk_packages(package.__path__, f"{package.__name__}.")
+]
 NEED_SUPERVISOR = ("rosterd_node.supervisor_pace", "rosterd_node.supervisor_signals")
 
 

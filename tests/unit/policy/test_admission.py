@@ -1,7 +1,5 @@
 """Admission of members that flap."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Candidates for a service, and their server lines."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address, IPv6Address
 
 import pytest

@@ -1,7 +1,5 @@
 """The number of health checks a second of all services does not exceed the limit of the settings."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from ipaddress import IPv4Address
 

@@ -1,7 +1,5 @@
 """Conflicts of members with the same address and port."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from ipaddress import IPv4Address

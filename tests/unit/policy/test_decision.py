@@ -1,7 +1,5 @@
 """Properties of decisions that hold for any cluster."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

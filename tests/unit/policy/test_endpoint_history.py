@@ -1,7 +1,5 @@
 """The members that served at an endpoint before."""
 
-from __future__ import annotations
-
 import math
 from ipaddress import IPv4Address
 

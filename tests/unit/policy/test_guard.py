@@ -1,7 +1,5 @@
 """The isolation guard: when this balancer is probably cut off, and what that changes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import IPv4Address
 

@@ -1,7 +1,5 @@
 """Holds: which members keep a server without being alive, and for how long."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address
 
 import pytest

@@ -1,7 +1,5 @@
 """Ids of servers."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address
 
 import pytest

@@ -1,7 +1,5 @@
 """A decision that considers only the changed members equals the complete decision."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from random import Random

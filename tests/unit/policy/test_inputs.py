@@ -1,7 +1,5 @@
 """What a daemon that starts inherits from HAProxy."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import IPv4Address
 

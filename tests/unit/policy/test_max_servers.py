@@ -1,7 +1,5 @@
 """The maximum number of servers of a service, and servers that never answered."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import IPv4Address
 

@@ -1,7 +1,5 @@
 """Servers that stay only because too few others serve."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.model import AdminState, MemberRecord

@@ -1,7 +1,5 @@
 """The addresses at which servers may be."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address
 
 import pytest

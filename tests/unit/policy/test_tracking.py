@@ -3,8 +3,6 @@
 HAProxy refuses a configuration in which a tracked server is missing.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

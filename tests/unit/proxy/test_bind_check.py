@@ -1,7 +1,5 @@
 """Trial of new listening ports before HAProxy binds them."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

@@ -1,7 +1,5 @@
 """The directory in which a command checks a configuration."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from rosterd.proxy.config_check import mirror_of

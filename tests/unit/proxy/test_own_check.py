@@ -1,7 +1,5 @@
 """The daemon's own check of a server has the same result as HAProxy's."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Mapping

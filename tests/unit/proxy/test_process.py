@@ -1,7 +1,5 @@
 """The process that listens on a socket, as the kernel reports it."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """First lines that the runtime relay forwards to HAProxy."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.proxy.runtime_relay import MAX_FIRST_LINE, refusal

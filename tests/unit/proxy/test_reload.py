@@ -1,7 +1,5 @@
 """Reloads of a master that does not answer every question."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Questions to HAProxy, and answers that arrive in pieces."""
 
-from __future__ import annotations
-
 import array
 import asyncio
 import fcntl

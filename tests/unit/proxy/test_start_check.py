@@ -1,7 +1,5 @@
 """Trial of directories, permissions and limits before HAProxy starts with them."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

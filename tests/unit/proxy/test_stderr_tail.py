@@ -1,7 +1,5 @@
 """The end of HAProxy's standard error."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

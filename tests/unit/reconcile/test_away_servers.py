@@ -1,7 +1,5 @@
 """A member that is away with a manual state keeps its server: the whole loop, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from contextlib import asynccontextmanager

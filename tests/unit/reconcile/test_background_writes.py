@@ -3,8 +3,6 @@
 The fake `haproxy -c` waits at its gate, and refuses to run twice at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """When to act: quiet time, maximum delay and minimum interval, singly and together."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 

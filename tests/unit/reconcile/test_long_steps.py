@@ -1,7 +1,5 @@
 """Steps for thousands of members do not block the event loop, and have the same results as others."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading
@@ -11,7 +9,6 @@ from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import FrameType
-from typing import TypeVar
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -27,8 +24,6 @@ from tests.simulation.direct_socket import directly
 from tests.support.loop import SETTINGS, Loop, ScriptedRenderer, blueprint, loop_beside_haproxy
 from tests.support.rendering import InProcessRenderer
 from tests.unit.idle_clock import run_in_idle_time
-
-T = TypeVar("T")
 
 DAEMON = str(Path(rosterd.__file__).parent)
 BLUEPRINT = blueprint(SETTINGS)
@@ -59,7 +54,7 @@ async def test_step_for_many_servers_runs_in_a_thread_after_a_small_change() -> 
 class AlwaysApart(LongSteps):
     """Runs each step in a thread, as for thousands of servers."""
 
-    async def run(self, step: Callable[[], T], number: int = 0) -> T:
+    async def run[T](self, step: Callable[[], T], number: int = 0) -> T:
         """Return what the step returns."""
         return await super().run(step, number + MAX_AT_ONCE + 1)
 

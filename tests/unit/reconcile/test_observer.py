@@ -1,7 +1,5 @@
 """What the observer finds beside a fake HAProxy."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """When the daemon reads HAProxy next, and which of its servers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from ipaddress import ip_address
 from itertools import pairwise

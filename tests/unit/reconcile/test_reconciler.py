@@ -1,7 +1,5 @@
 """The turns of the loop: what HAProxy and the file get, and what is retried. No process is started."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What the executor does about a difference, with a fake HAProxy that each test scripts. No process is started."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import AsyncIterator

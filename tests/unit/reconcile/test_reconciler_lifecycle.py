@@ -1,7 +1,5 @@
 """When a pass is made, what it may begin with, and how the loop ends. No process is started."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator, Iterator

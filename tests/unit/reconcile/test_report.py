@@ -1,7 +1,5 @@
 """The report of the daemon as JSON: the fields that programs rely on, and the member list read back."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

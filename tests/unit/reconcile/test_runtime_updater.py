@@ -1,7 +1,5 @@
 """Runtime changes: which actions count as done, and which the running worker has rejected."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from ipaddress import IPv4Address

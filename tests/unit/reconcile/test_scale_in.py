@@ -1,7 +1,5 @@
 """An autoscaler ends five of seven machines without a leave: the whole loop, in virtual time."""
 
-from __future__ import annotations
-
 import pytest
 from structlog.testing import capture_logs
 

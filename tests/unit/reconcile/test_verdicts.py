@@ -1,7 +1,5 @@
 """What follows a failed write or reload, by a clock that the test advances."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

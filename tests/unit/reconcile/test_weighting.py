@@ -1,7 +1,5 @@
 """Effective weights over several turns, by what HAProxy runs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

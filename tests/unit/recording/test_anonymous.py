@@ -1,7 +1,5 @@
 """An anonymous recording has nothing that a user wrote, and replays to the same decisions."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

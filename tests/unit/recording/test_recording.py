@@ -1,7 +1,5 @@
 """The flight recorder: decisions are kept with their input, written to a file, and made again."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -3,8 +3,6 @@
 `python -m tests.unit.releases.simulated_site 1000` prints the false rollbacks in so many good deploys of each site.
 """
 
-from __future__ import annotations
-
 import random
 import re
 import sys

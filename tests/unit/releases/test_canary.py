@@ -1,7 +1,5 @@
 """When a canary is rolled back, and how that is kept."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The rule that calls new servers worse, and the requests that it is given."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

@@ -1,7 +1,5 @@
 """The rule by which a service is degraded."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 

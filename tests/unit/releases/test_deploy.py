@@ -1,7 +1,5 @@
 """The state machine of a deploy, in a simulated world in which anything may fail at any step."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field, replace
 from itertools import count

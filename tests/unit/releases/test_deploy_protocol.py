@@ -1,7 +1,5 @@
 """Other releases read these lines and tokens, so the samples never change."""
 
-from __future__ import annotations
-
 import json
 from base64 import urlsafe_b64decode
 

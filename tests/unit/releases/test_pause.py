@@ -1,7 +1,5 @@
 """The decisions for a site that is stopped first, and the count of its requests."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

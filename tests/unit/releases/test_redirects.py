@@ -1,7 +1,5 @@
 """The verdict on a version that redirects its users. tests/scenarios/test_verdict.py has HAProxy's side."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.model.counters import NOTHING

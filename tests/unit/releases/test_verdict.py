@@ -1,7 +1,5 @@
 """The verdict on a switch, on simulated sites. tests/scenarios/test_verdict.py has HAProxy's side of the counting."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.model.counters import NOTHING, Sample

@@ -1,7 +1,5 @@
 """The interval at which agents compare their member tables."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.serf.seeds import pause_s

@@ -1,7 +1,5 @@
 """Errors of the Serf client are converted to those of rosterd, which name the settings to check."""
 
-from __future__ import annotations
-
 import pytest
 
 import serf_rpc

@@ -1,7 +1,5 @@
 """The files with the gossip keys. Their directory belongs to the agent's user, and root reads them."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

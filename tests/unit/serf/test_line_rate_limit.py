@@ -1,7 +1,5 @@
 """When the reader of the agent's log pauses."""
 
-from __future__ import annotations
-
 from rosterd.serf.subscription import BURST_LINES, LINES_PER_S, READ_PAUSE_S, LineRateLimit
 
 

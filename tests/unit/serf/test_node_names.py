@@ -1,7 +1,5 @@
 """Finding nodes by name."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.errors import NodeUnknown

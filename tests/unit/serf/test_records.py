@@ -1,7 +1,5 @@
 """Snapshots from the member lists of the Serf client."""
 
-from __future__ import annotations
-
 from rosterd.serf.rpc import Snapshots
 from serf_rpc.session import MemberList
 from serf_rpc.values import Member, Stats

@@ -1,7 +1,5 @@
 """Round-trip times from coordinates. Members send any coordinates, and none may end the daemon."""
 
-from __future__ import annotations
-
 from math import inf, nan
 
 from rosterd.serf.rpc import round_trips

@@ -1,7 +1,5 @@
 """Seeds as text, and which of them are missing among the members."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv6Address
 

@@ -1,7 +1,5 @@
 """One change of the state of nodes, from the first request to the last outcome. The clock is an argument."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address
 
 import pytest

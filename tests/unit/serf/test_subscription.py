@@ -1,7 +1,5 @@
 """The intervals of the settings reach the session with the Serf agent."""
 
-from __future__ import annotations
-
 from rosterd.serf.subscription import SerfTiming
 
 

@@ -1,7 +1,5 @@
 """The bodies of replies and records: as a real agent sends them, and of shapes that no agent should send."""
 
-from __future__ import annotations
-
 import contextlib
 from ipaddress import ip_address
 

@@ -1,7 +1,5 @@
 """The asyncio client, in addition to the contract tests: addresses, slow readers, and the end of connections."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """Single members of a large table are read alone, and the table equals the agent's although log lines are lost."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from itertools import pairwise

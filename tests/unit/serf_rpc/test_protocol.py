@@ -1,7 +1,5 @@
 """The bytes of Serf's RPC: as a real agent sent them, and as no agent should."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import random

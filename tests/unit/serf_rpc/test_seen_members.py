@@ -1,7 +1,5 @@
 """Members that the agent sends again are not decoded again, with the same result."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import msgpack

@@ -1,7 +1,5 @@
 """The conversation with the agent: what is requested next, and when. Time is a number, and the test is the agent."""
 
-from __future__ import annotations
-
 import math
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """The table of transitions of a conversation with the agent."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

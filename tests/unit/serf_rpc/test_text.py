@@ -1,7 +1,5 @@
 """Text from the agent, as people read it."""
 
-from __future__ import annotations
-
 import pytest
 
 from serf_rpc.text import one_line

@@ -1,7 +1,5 @@
 """Objects of a stream, with limits for the memory that a peer can use."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import msgpack

@@ -1,7 +1,5 @@
 """Keys of a service."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.settings import (

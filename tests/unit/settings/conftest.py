@@ -1,7 +1,5 @@
 """A settings file, and the environment."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What an edit of the settings changes, and what of it applies to a running daemon."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.settings import (

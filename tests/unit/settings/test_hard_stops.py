@@ -1,7 +1,5 @@
 """How long old workers may serve the requests of each service."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.settings import ProxySettings, ServiceSettings, earlier_stops, max_hard_stop_s

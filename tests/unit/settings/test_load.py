@@ -1,7 +1,5 @@
 """Settings from a file and the environment, and secrets."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """All errors in the settings are reported at once, each in a sentence that begins with its key."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.settings_files import Set, Write, messages_of, problems_of

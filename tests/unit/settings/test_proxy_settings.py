@@ -1,7 +1,5 @@
 """Keys of the section `proxy`."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.settings_files import Write, problems_of

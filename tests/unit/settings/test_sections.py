@@ -1,7 +1,5 @@
 """Settings of several sections or services that exclude each other."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.settings import (

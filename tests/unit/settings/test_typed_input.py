@@ -1,7 +1,5 @@
 """Settings as people type them give the result of the clean form, or a message with the place and the remedy."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

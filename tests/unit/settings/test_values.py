@@ -1,7 +1,5 @@
 """Types of values in the settings."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Variables of the environment: keys, sections, and variables that a container platform sets."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.settings import (

@@ -1,7 +1,5 @@
 """Degraded services beside other states; tests/integration/test_error_watch.py has HAProxy's counters."""
 
-from __future__ import annotations
-
 from rosterd.model.counters import Sample
 from rosterd.steering.error_watch import ErrorWatch
 from testbed.reports import NODES

@@ -1,7 +1,5 @@
 """The version of Serf in reports is that of its Debian package."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

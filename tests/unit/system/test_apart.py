@@ -1,7 +1,5 @@
 """A long function runs in a thread, so that the event loop is free. A short one needs no thread."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

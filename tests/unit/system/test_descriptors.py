@@ -1,7 +1,5 @@
 """File descriptors: the soft limit is raised as far as needed, and HTTP clients get what the daemon does not need."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

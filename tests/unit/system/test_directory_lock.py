@@ -1,7 +1,5 @@
 """The lock on a directory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

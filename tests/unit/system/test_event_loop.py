@@ -1,7 +1,5 @@
 """Names are resolved beside all other work. A function that blocks represents a resolver that does not answer."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Reading files with a deadline. A function that blocks represents a mount that does not answer."""
 
-from __future__ import annotations
-
 import gc
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Objects that remain after a long garbage collection are exempt from later ones."""
 
-from __future__ import annotations
-
 import gc
 import time
 

@@ -1,7 +1,5 @@
 """Which files are read, and which are refused."""
 
-from __future__ import annotations
-
 import os
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Notifications to the service manager, on a socket of the test."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import suppress

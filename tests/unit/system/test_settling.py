@@ -1,7 +1,5 @@
 """The moment at which an edit is complete, event by event."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Long work in slices leaves the event loop time for other work."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Connections of an address, from the kernel's tables."""
 
-from __future__ import annotations
-
 import sys
 from ipaddress import ip_address
 

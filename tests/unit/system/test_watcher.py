@@ -1,7 +1,5 @@
 """The file watcher: the reported changes, and the end of watching."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections import defaultdict

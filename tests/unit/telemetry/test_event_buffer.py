@@ -1,7 +1,5 @@
 """The event buffer keeps the newest events, and readers continue where they stopped."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The number of log events of a member in a window is limited, and omitted events are counted."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """The writer of log lines, on a real pipe with a reader that does not read."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """The event loop's selector measures how late the loop is, for any reason."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time

@@ -1,7 +1,5 @@
 """Log records of libraries as events of the daemon: one line each, bounded in size and number."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """A trace has the causes of a change, and the time that each part of it took."""
 
-from __future__ import annotations
-
 from itertools import islice
 
 from rosterd.model import Change, Transition

@@ -1,7 +1,5 @@
 """The result of mutation tests: the exit code and the report. A run without mutants proves nothing."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

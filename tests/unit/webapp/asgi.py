@@ -1,7 +1,5 @@
 """Calls an ASGI app in the test's process, without a socket or a client library."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import logging
 from ipaddress import ip_network
 from typing import TYPE_CHECKING

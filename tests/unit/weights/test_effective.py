@@ -1,7 +1,5 @@
 """All four features together: invariants of the one function, for random histories."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Ejection of servers that answer far too often with an error."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

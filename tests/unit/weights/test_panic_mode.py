@@ -1,7 +1,5 @@
 """Panic mode: when too few servers pass their checks, all servers that may serve take traffic."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import IPv4Address
 

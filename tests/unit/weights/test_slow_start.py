@@ -1,7 +1,5 @@
 """Slow start: the weight of a server that begins to take traffic grows step by step."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import IPv4Address
 

@@ -1,7 +1,5 @@
 """Zones are ordered by round-trip times. Zones with similar times have the same priority."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pytest

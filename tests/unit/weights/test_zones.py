@@ -1,7 +1,5 @@
 """A service prefers the servers in the zone of the balancer. Other zones get the requests that these cannot serve."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

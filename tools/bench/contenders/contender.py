@@ -7,8 +7,6 @@ Entering the context starts the Serf agent and a watcher on it; `start` starts t
 process. Contenders are set up like a competent operator would do it, and each module describes how.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -6,14 +6,10 @@ server as soon as an answer lacks it. A state file keeps the addresses over a re
 have no servers until its first answer. dnsmasq reads its hosts file again on SIGHUP, and its answers may not be cached.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess
-from typing import TYPE_CHECKING
-
-from typing import override
+from typing import TYPE_CHECKING, override
 
 from testbed.haproxy_process import BINARY, HAProxyProcess
 from testbed.loopback import is_free

@@ -4,13 +4,9 @@ Their times include Serf like those of the others, and an ideal watcher without 
 another program there (consul-template or a control plane), whose delay and processor time are not included.
 """
 
-from __future__ import annotations
-
 import threading
 from abc import abstractmethod
-from typing import TYPE_CHECKING, ClassVar
-
-from typing import override
+from typing import TYPE_CHECKING, ClassVar, override
 
 from tools.bench.contenders.contender import Contender, serving
 

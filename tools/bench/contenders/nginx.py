@@ -5,13 +5,9 @@ server (`proxy_next_upstream`), and a server is excluded for two seconds after t
 has no active health checks and cannot add servers without a reload.
 """
 
-from __future__ import annotations
-
 import http.client
 import subprocess
-from typing import TYPE_CHECKING
-
-from typing import override
+from typing import TYPE_CHECKING, override
 
 from testbed.loopback import is_free
 from tools.bench.accounting import children_of
@@ -152,7 +148,7 @@ class Nginx(DrivenByFile):
         try:
             connection.request("GET", "/edit")
             return int(connection.getresponse().read())
-        except (OSError, http.client.HTTPException):  # an old worker has closed it
+        except OSError, http.client.HTTPException:  # an old worker has closed it
             return 0
         finally:
             connection.close()

@@ -4,16 +4,12 @@ Its settings are those of `haproxy/rosterd.toml` with paths and addresses of the
 one.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import os
 import subprocess
 from contextlib import closing
-from typing import TYPE_CHECKING, ClassVar
-
-from typing import override
+from typing import TYPE_CHECKING, ClassVar, override
 
 from testbed.balancer import ADMIN_PORT, PROGRAM, TEMPLATE
 from testbed.haproxy_process import HAProxyProcess
@@ -95,7 +91,7 @@ class DaemonProcess:
         try:
             connection.request("GET", "/readyz")
             return connection.getresponse().status == 200
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False
         finally:
             connection.close()

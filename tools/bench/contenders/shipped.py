@@ -3,8 +3,6 @@
 They must differ only in the way servers are added and removed, not in timeouts, retries or checks.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

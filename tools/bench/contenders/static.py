@@ -1,10 +1,6 @@
 """A HAProxy that does not change, which shows the limits of the machine. Its configuration is the one of rosterd."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-from typing import override
+from typing import TYPE_CHECKING, override
 
 from testbed.haproxy_process import HAProxyProcess
 from tools.bench.contenders.contender import Contender

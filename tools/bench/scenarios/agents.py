@@ -6,8 +6,6 @@ web node and changes its own weight. Its member table has the change at once, so
 agent answers the request only after it has informed the others, so another thread waits for the answer.
 """
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 

@@ -6,8 +6,6 @@ partition. The time starts when `members` shows the last of them, and ends with 
 3,000 requests a second, one round over fifty servers takes 17 ms.
 """
 
-from __future__ import annotations
-
 import time
 from functools import partial
 from typing import TYPE_CHECKING

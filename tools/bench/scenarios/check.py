@@ -1,7 +1,5 @@
 """check: the CPU time of `rosterd check` with 1,000 and 10,000 services, including that of `haproxy -c`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from functools import partial

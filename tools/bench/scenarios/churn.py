@@ -12,8 +12,6 @@ The highest latencies of a contender vary tenfold between trials. So the figures
 p99 among three, except for the failed requests, which are those of the worst trial.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The containers change under 100 requests a second, a quarter of them POST, and t
 no deploy command and no registrar, so only rosterd has those figures.
 """
 
-from __future__ import annotations
-
 import time
 from functools import partial
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ failure, which takes 6 to 13 seconds. Until then, only the proxy can react. Ever
 progress at that moment.
 """
 
-from __future__ import annotations
-
 import time
 from typing import TYPE_CHECKING
 

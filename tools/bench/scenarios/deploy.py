@@ -8,8 +8,6 @@ a deploy with nothing to do. The other figures are the times of commands. Compos
 An earlier release has a laptop and a host of its own, with its own images, and takes turns with the tree in each trial.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 import sys

@@ -3,8 +3,6 @@
 Each version has a balancer of its own. All run in the same minute, since the machine's speed varies.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import ExitStack
 

@@ -6,8 +6,6 @@ is a plain HAProxy with the same rule, for which a script saves the file, runs `
 All take turns for every edit. Each edit finds a new daemon, so the peak of memory is that of one edit.
 """
 
-from __future__ import annotations
-
 import http.client
 import re
 import subprocess

@@ -8,8 +8,6 @@ After that, without load, the time from the written file to the first correct re
 a new service and a new certificate.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ as soon as the configuration file has such an edit. Each version has a balancer 
 seconds, and take turns for every edit.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

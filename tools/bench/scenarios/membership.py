@@ -8,8 +8,6 @@ Gossip can miss an agent, which then shows a node that has left as failed. No co
 repeated, and counted in `lost_leaves`.
 """
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass
 from functools import partial

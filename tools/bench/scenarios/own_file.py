@@ -4,8 +4,6 @@ Each size and each version has a balancer of its own. They take turns for every 
 varies. A join ends when the new server gets requests, and an edit when a new worker serves.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager

@@ -3,8 +3,6 @@
 The first plan finds an empty host. The later one gives a new image to all sites and workers.
 """
 
-from __future__ import annotations
-
 import time
 
 from tools.bench.figures import Figures, median, rounded

@@ -7,8 +7,6 @@ requests with its weight, or is removed. nginx and Envoy get single servers besi
 A release gets the single changes among 10,000 after this tree has ended, since each would delay the other.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import contextmanager
 from functools import partial

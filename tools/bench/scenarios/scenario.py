@@ -5,8 +5,6 @@ the other in the same run on the same machine. No cluster is reused, because the
 day.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field

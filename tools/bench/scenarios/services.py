@@ -6,8 +6,6 @@ them, like machines that run ten programs. The time of a change starts when the 
 ends with the new service's first response.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

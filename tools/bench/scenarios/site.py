@@ -5,8 +5,6 @@ a member with the site's tags, and includes the first health check. Traefik and 
 make no health check. The sites stay, so the last one is added beside eighteen.
 """
 
-from __future__ import annotations
-
 import time
 from functools import partial
 from typing import TYPE_CHECKING

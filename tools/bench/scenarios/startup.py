@@ -10,8 +10,6 @@ The memory is that of all containers except the applications, with five applicat
 drop and read again.
 """
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress

@@ -3,8 +3,6 @@
 There is an edit every 0.8 s. `edit_p50_s` is the time from the edit until a new worker serves.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from typing import TYPE_CHECKING

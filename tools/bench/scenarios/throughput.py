@@ -8,8 +8,6 @@ proxy's CPU time for a request, which does not depend on whether the client and 
 ECDSA, the client has more work than the proxy, and would be the limit.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -4,8 +4,6 @@ After the joins, it reads the daemon's memory, and times its restart beside the 
 Each version has a balancer of its own. They take turns for every change, since the machine's speed varies.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from contextlib import ExitStack

@@ -3,8 +3,6 @@
 The shipped settings are compared with `proxy.apply_mode = "reload"` (`reload_`), on the cluster of `scale`.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from tools.bench.bursts import burst

@@ -1,7 +1,5 @@
 """Failures of the balancer's own Serf agent."""
 
-from __future__ import annotations
-
 import base64
 import os
 from signal import SIGCONT, SIGKILL, SIGSTOP

@@ -1,7 +1,5 @@
 """The daemon exits, hangs, or receives signals and many events."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from signal import SIGCONT, SIGHUP, SIGKILL, SIGSTOP, SIGTERM, Signals

@@ -1,7 +1,5 @@
 """Failures of the disk with HAProxy's configuration, while the weight of a web node changes."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import ClassVar
 

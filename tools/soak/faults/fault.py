@@ -1,7 +1,5 @@
 """Base class of all faults: a fault is injected, healed after a while, and over when it has no effect any more."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, ClassVar
 

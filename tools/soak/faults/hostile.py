@@ -1,7 +1,5 @@
 """Log readers, clients of the admin port, members and agents that misbehave."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import AsyncExitStack, suppress

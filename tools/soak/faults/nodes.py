@@ -1,7 +1,5 @@
 """Web nodes that fail, leave and return, or seem to."""
 
-from __future__ import annotations
-
 import asyncio
 from signal import SIGCONT, SIGINT, SIGKILL, SIGSTOP
 from typing import TYPE_CHECKING, ClassVar

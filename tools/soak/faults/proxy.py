@@ -3,8 +3,6 @@
 Requests fail while no HAProxy listens. That is excused until a new worker answers.
 """
 
-from __future__ import annotations
-
 from signal import SIGCONT, SIGKILL, SIGSTOP
 from typing import TYPE_CHECKING, ClassVar
 

@@ -1,7 +1,5 @@
 """Mistakes in the template, and failures of its check."""
 
-from __future__ import annotations
-
 import shutil
 from typing import TYPE_CHECKING, ClassVar
 

@@ -4,8 +4,6 @@ An unusable certificate stops the daemon from starting. A renewed one is used wi
 that is logged once and it is read again, since its permissions may be corrected a moment later.
 """
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 

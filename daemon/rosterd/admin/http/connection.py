@@ -9,8 +9,6 @@ A client is silent until its first byte, then sends a request head, waits for th
 - A malformed request gets a response without the library's name and version, and the connection is closed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

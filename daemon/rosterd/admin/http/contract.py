@@ -1,7 +1,5 @@
 """What the admin server and its client agree on. Loads no heavy library."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from pathlib import Path

@@ -1,7 +1,5 @@
 """How many connections the admin interface takes, and how long it waits for them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from rosterd.system.process import RESERVED, left_for_clients

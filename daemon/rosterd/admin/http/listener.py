@@ -13,8 +13,6 @@ Clients must not be able to exhaust the daemon's descriptors or memory, lock eac
   of the clients' first bytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

@@ -8,8 +8,6 @@
   buffered for each client that does not read, and copying it would block the event loop.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -3,8 +3,6 @@
 A unix socket never has wider permissions than 660, and gets `socket_group` before the group's permissions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil
@@ -80,7 +78,7 @@ def _unix_socket(path: Path, group: str | None) -> socket.socket:
         if group is not None:
             _give_to_group(path, group)
         listener.listen(BACKLOG)
-    except (OSError, LookupError):
+    except OSError, LookupError:
         listener.close()
         raise
     return listener

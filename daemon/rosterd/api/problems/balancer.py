@@ -1,7 +1,5 @@
 """Finds the problems of the balancer itself: its parts, its configuration and its files."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace

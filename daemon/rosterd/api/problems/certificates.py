@@ -1,7 +1,5 @@
 """Finds the problems of certificates: the automatic ones, and those in files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

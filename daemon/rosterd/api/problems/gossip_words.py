@@ -1,7 +1,5 @@
 """The sentences about a machine's Serf agent that the problems and `rosterd explain` share."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:

@@ -1,7 +1,5 @@
 """Finds the problems of Docker hosts, their containers, and other machines."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

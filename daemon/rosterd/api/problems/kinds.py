@@ -1,7 +1,5 @@
 """The table of the kinds of problem. The order of the rows is their rank: the first that applies gives the headline."""
 
-from __future__ import annotations
-
 from dataclasses import KW_ONLY, dataclass, replace
 from enum import IntEnum
 from typing import Final, Literal

@@ -1,7 +1,5 @@
 """Names the manual states of members that are away, and those that have outlasted a return."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 

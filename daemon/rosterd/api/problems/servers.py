@@ -1,7 +1,5 @@
 """Finds the problems of single servers and members."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, TypeAlias, cast
 

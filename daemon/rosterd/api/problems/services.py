@@ -1,7 +1,5 @@
 """Finds the problems of whole services: who takes their requests, how these end, and their releases."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 

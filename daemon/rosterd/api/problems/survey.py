@@ -1,7 +1,5 @@
 """The problems of a whole balancer, with the state in which they were found."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

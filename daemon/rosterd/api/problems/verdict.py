@@ -1,7 +1,5 @@
 """The problems of a status, and what follows from them: its two headlines and its severity."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 

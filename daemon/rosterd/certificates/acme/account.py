@@ -1,7 +1,5 @@
 """The account key. It is all that the balancers behind one address share."""
 
-from __future__ import annotations
-
 import ssl
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -59,7 +57,7 @@ def _pem_key(text: str, label: str) -> PrivateKeyTypes:
         return load_pem_private_key(text.encode(), None)
     except TypeError:
         raise AcmeError(f"{label}: the key has a passphrase: remove it with openssl pkey") from None
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         remedy = f"use the output of `{advice.EXPORT_KEY}`, or certbot's private_key.json"
         raise AcmeError(f"{label}: has no private key in PEM format: {remedy}") from None
 
@@ -69,7 +67,7 @@ def _certbot_key(text: str, label: str) -> PrivateKeyTypes:
     try:
         jwk = JWK.json_loads(text)
         key = jwk.key._wrapped if isinstance(jwk, JWKRSA | JWKEC) else None  # noqa: SLF001  josepy has no other way
-    except (JoseError, ValueError, TypeError, LookupError, AttributeError, RecursionError):
+    except JoseError, ValueError, TypeError, LookupError, AttributeError, RecursionError:
         key = None
     if not isinstance(key, rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey):
         raise AcmeError(f"{label}: this JSON has no private key: use private_key.json of certbot's account")

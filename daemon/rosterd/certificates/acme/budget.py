@@ -1,7 +1,5 @@
 """Token buckets, which refill as those of Let's Encrypt do. Pure; times are seconds since 1970."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -4,8 +4,6 @@ HAProxy answers http-01 challenges from the account key's thumbprint, so there i
 For dns-01, the order says which value to publish, and its challenge is answered once that is done.
 """
 
-from __future__ import annotations
-
 import ssl
 import time
 from collections.abc import Iterator
@@ -157,7 +155,7 @@ class Client:
         """Return None if the CA refuses: the certificate may be another account's, or count as replaced already."""
         try:
             return self._post(self._acme.directory["newOrder"], order)
-        except (errors.ConflictError, messages.Error):
+        except errors.ConflictError, messages.Error:
             if (
                 self._last.status == HTTPStatus.TOO_MANY_REQUESTS
                 or self._last.status >= HTTPStatus.INTERNAL_SERVER_ERROR
@@ -248,7 +246,7 @@ def _time_in(header: str) -> float | None:
     try:
         date: datetime = parsedate_to_datetime(header)
         return date.timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

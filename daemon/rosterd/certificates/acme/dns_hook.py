@@ -5,8 +5,6 @@ setting, argument or variable. Its last line of output becomes the reason of a f
 All functions block.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """Whether a zone's authoritative servers have a TXT record. A resolver would remember that it was missing."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final
@@ -39,7 +37,7 @@ async def _has(address: str, record: Record) -> bool | None:
     query = dns.message.make_query(record.name, "TXT", flags=0, use_edns=True)
     try:
         response, _ = await dns.asyncquery.udp_with_fallback(query, address, RESPONSE_WITHIN_S)
-    except (dns.exception.DNSException, OSError, EOFError):
+    except dns.exception.DNSException, OSError, EOFError:
         return None
     if not response.flags & dns.flags.AA:
         return None

@@ -3,12 +3,10 @@
 The ledger is stored, so that a restart neither repeats an order nor forgets to wait. Times are seconds since 1970.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 from rosterd.certificates.acme.budget import Budget
 from rosterd.errors import RosterdError
@@ -19,8 +17,6 @@ WEEK_S: Final = 7 * DAY_S
 
 MAX_POLL_S: Final = 30.0
 """An open order is polled at least this often. Its `Retry-After` is only an estimate, and may be a whole day."""
-
-T = TypeVar("T")
 
 
 class Scope(Enum):
@@ -176,7 +172,7 @@ class OrderLedger:
 _NO_BACKOFF: Final = Backoff()
 
 
-def without(mapping: Mapping[str, T], name: str) -> dict[str, T]:
+def without[T](mapping: Mapping[str, T], name: str) -> dict[str, T]:
     return {other: each for other, each in mapping.items() if other != name}
 
 

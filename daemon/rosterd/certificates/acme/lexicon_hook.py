@@ -4,8 +4,6 @@ Besides `add` and `remove` it has `check`, which sends no request. Lexicon's own
 the public suffix list to guess a zone that we know.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

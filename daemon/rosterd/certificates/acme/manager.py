@@ -5,8 +5,6 @@ stored before the next step, so a restart resumes an order. Certificates and the
 through the keeper.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
@@ -15,7 +13,7 @@ from dataclasses import replace
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
@@ -52,8 +50,6 @@ REDIRECT_WITHIN_S: Final = 300.0
 MAX_CLOCK_OFFSET_S: Final = 300.0
 STORE_WITHIN_S: Final = 30.0
 STEP_WITHIN_S: Final = 180.0
-
-T = TypeVar("T")
 
 
 class AcmeManager:
@@ -455,13 +451,13 @@ class AcmeManager:
             await self._on_disk(partial(store.save_ledger, ledger))
         self._ledger = self._saved = ledger
 
-    async def _on_disk(self, act: Callable[[], T]) -> T:
+    async def _on_disk[T](self, act: Callable[[], T]) -> T:
         try:
             return await self._disk.run(act)
         except FilesHang as error:
             raise AcmeError(f"the ACME files in {self._state_dir}: {error}") from None
 
-    async def _ask(self, request: Callable[[], T]) -> T:
+    async def _ask[T](self, request: Callable[[], T]) -> T:
         """The reader's thread, unlike asyncio's, does not keep the daemon from exiting while the CA hangs."""
         try:
             return await self._network.run(request)

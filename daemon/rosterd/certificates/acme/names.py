@@ -1,7 +1,5 @@
 """Which names get a certificate. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """What each step of an order does to the ledger: what it costs, and how long its failure delays the next one. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final

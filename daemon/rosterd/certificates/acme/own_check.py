@@ -4,8 +4,6 @@ Members may choose the name, and so the address. Each request therefore has a fi
 to port 80 or 443, and to no link-local address, and nothing of its response is shown but the status.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Sequence
@@ -152,6 +150,6 @@ async def _get(url: SplitResult, address: str) -> _Response | None:
             body = b""
             while len(body) < MAX_BODY and not response.content.at_eof():
                 body += await response.content.read(MAX_BODY)
-    except (aiohttp.ClientError, OSError, ValueError):  # also a timeout, and a host that no request can have
+    except aiohttp.ClientError, OSError, ValueError:  # also a timeout, and a host that no request can have
         return None
     return _Response(response.status, response.headers.get("Location", ""), body)

@@ -1,7 +1,5 @@
 """DNS lookups as a CA makes them: without /etc/hosts, search domains or a cache, and without blocking a thread."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final
@@ -40,7 +38,7 @@ async def records_of(resolver: dns.asyncresolver.Resolver, name: str, kind: str)
         return []
     except dns.exception.Timeout:
         raise LookupFailed("the resolver does not respond") from None
-    except (dns.exception.DNSException, OSError):
+    except dns.exception.DNSException, OSError:
         raise LookupFailed("the resolver reports a failure") from None
     return sorted(record.to_text() for record in answer)
 

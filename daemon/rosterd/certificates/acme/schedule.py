@@ -10,8 +10,6 @@
 - Balancers with one account may be given the same order, so each waits a little longer than the one before it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

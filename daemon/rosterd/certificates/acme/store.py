@@ -12,8 +12,6 @@ An account key or a ledger that is damaged, and any file of a later format, is r
 All methods block, and raise `AcmeError`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -180,7 +178,7 @@ def _read_certificate(path: Path) -> Issued | None:
     try:
         facts = _versioned(heading, path)
         return Issued(read_certificate(pem), str(facts["directory"]), float(facts["obtained_at"]))
-    except (ValueError, TypeError, KeyError, BadCertificate):
+    except ValueError, TypeError, KeyError, BadCertificate:
         return None
 
 

@@ -4,13 +4,11 @@ Both run beside the orders, so that neither a dead address nor a silent balancer
 memory only, and only for the names that the manager is interested in.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import structlog
 
@@ -34,10 +32,8 @@ PEER_INTERVALS_S: Final = ((60.0, 1.0), (DAY_S, 15.0))
 """Up to each age of our interest in a name, the interval between two rounds for it."""
 LAST_INTERVAL_S: Final = 300.0
 
-T = TypeVar("T")
 
-
-class Survey(Generic[T]):
+class Survey[T]:
     """Keeps a recent result for each of some names; `on_change` is called when one differs from the last."""
 
     def __init__(self, intervals_s: tuple[tuple[float, float], ...], on_change: Callable[[], object]) -> None:

@@ -1,7 +1,5 @@
 """Lets keepalived follow an edit that moves the port at which it checks HAProxy."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The changed lines of a file. `diff` finds them: `difflib` takes 15 s for a list of a million."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import tempfile

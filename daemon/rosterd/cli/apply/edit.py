@@ -7,8 +7,6 @@
 | a link | the rights of the target, which must not show more in the folder than they did there |
 """
 
-from __future__ import annotations
-
 import stat
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Asks this balancer for the URLs of `--expect`. A name is never resolved: it may lead to another balancer."""
 
-from __future__ import annotations
-
 import http.client
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Mistakes that HAProxy's check accepts, and that show in the files. Only those that the edit brings count."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """What `rosterd apply` prints."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Collection, Mapping, Sequence

@@ -4,8 +4,6 @@ A file is deleted only if an earlier edit has brought it, nobody has changed it 
 covers the file's place. So a folder that lacks `tls/` altogether, or a run without `--private`, loses no key.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from hashlib import sha256

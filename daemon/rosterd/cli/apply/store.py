@@ -9,8 +9,6 @@
 | `root/trials/` | edited copies of the folder | the end of their check |
 """
 
-from __future__ import annotations
-
 import shutil
 import stat
 import time

@@ -5,8 +5,6 @@ mean, also one in a list of certificates or in a Lua script. The child then beco
 read files that the daemon cannot.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import json

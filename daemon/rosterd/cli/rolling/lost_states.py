@@ -4,8 +4,6 @@ A restart shows as a new Serf name, or as an absence. An agent that keeps its na
 before Serf misses it shows neither.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -15,8 +15,6 @@ update. Rules:
 - Whatever stops the roll, the error says which nodes are done, and how to return the others to service.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

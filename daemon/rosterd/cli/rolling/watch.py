@@ -3,8 +3,6 @@
 A balancer that does not report leaves the verdict `unknown`, unless the others already show that the nodes are worse.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

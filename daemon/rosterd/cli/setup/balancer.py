@@ -6,8 +6,6 @@ with `--swap`, on the conditions in `swap`. `init_report` prints the outcome.
 `rosterd-node` sets up the Serf agent and prints its own errors.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

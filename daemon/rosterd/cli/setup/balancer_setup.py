@@ -9,8 +9,6 @@ Rules:
 - Files are replaced whole: a full disk leaves the old one.
 """
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys
@@ -187,7 +185,7 @@ def running_haproxy() -> psutil.Process | None:
     try:
         pid = int(_shown("haproxy", "MainPID"))
         return psutil.Process(pid) if pid else None
-    except (ValueError, psutil.Error):
+    except ValueError, psutil.Error:
         return None
 
 
@@ -208,7 +206,7 @@ def undone_on_failure() -> Iterator[ExitStack]:
             yield undo
         except (SetupRefused, OSError) as error:
             raise SetupRefused(f"{error}\n{AS_IT_WAS}") from error
-        except (KeyboardInterrupt, EOFError):
+        except KeyboardInterrupt, EOFError:
             raise SetupRefused(f"interrupted\n{AS_IT_WAS}") from None
         undo.pop_all()
 

@@ -3,13 +3,11 @@
 An answer that is the present value changes nothing.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from typing import Final, TypeVar
+from typing import Final
 
 from rosterd.errors import SetupRefused
 from rosterd.settings import Settings
@@ -25,8 +23,6 @@ _HEADERS["services"] = '[[services]]\nname = "nodes"\n'
 
 Read = Callable[[str], str]
 """Prints a question, and returns what was typed."""
-
-Value = TypeVar("Value")
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,7 +158,7 @@ def require_choices(choices: Choices, loaded: Settings, file: str) -> None:
         raise SetupRefused(f"{file}: set {left.key} of {left.section} to {left.value} yourself, then run this again")
 
 
-def _answer(read: Read, question: str, default: str, parse: Callable[[str], Value]) -> Value:
+def _answer[Value](read: Read, question: str, default: str, parse: Callable[[str], Value]) -> Value:
     """Ask until the answer can be used."""
     problem = ""
     while True:

@@ -1,7 +1,5 @@
 """Runs `rosterd init`, and prints its outcome for a person or as JSON."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -18,8 +18,6 @@ that is a fault for keepalived: it gives the address up, and takes it again if n
 A handover that is interrupted before that leaves the address where it was.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

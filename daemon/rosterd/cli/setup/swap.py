@@ -4,8 +4,6 @@ Before the swap, the old HAProxy must be able to start again, and each service m
 service must have a server that passes its check. A refusal undoes `init`, and so brings the old HAProxy back.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import time

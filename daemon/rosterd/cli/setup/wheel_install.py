@@ -4,8 +4,6 @@
 /usr/local, so that an operator's own in /etc/systemd take precedence. Files in /etc are never replaced.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import re

@@ -1,7 +1,5 @@
 """What `rosterd apply` tells the daemon about the last whole folder. The rest of its store is for root alone."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from pathlib import Path

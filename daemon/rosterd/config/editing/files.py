@@ -1,7 +1,5 @@
 """Reads the files that an operator edits: the settings, the template, and the files that it includes."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace

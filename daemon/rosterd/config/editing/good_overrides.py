@@ -1,7 +1,5 @@
 """The last good override files in the state directory, so that a rejected edit of one is no outage after a restart."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 Such an edit is rejected. Each error says how to write the same thing on purpose, so that no member can hold one up.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """What the daemon stores about an edit that it holds, and how a command lets one in."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -3,8 +3,6 @@
 Earlier releases read the directory after a rollback. A file that is newer or damaged is reported and never replaced.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re
@@ -90,7 +88,7 @@ def read_good_template(state_dir: Path) -> Template | None:
     path = state_dir / GOOD_TEMPLATE
     try:
         source, parts = _unbundled(read_regular(path, _MAX_BYTES), str(path))
-    except (OSError, ValueError):  # `keep` reports it
+    except OSError, ValueError:  # `keep` reports it
         return None
     return Template(str(path), source, parts)
 
@@ -140,7 +138,7 @@ async def first_rollout(
         revision = await renderer.revision(settings, text.template())
         if good is not None:
             revision.check_rules()
-    except (SettingsError, TemplateError):
+    except SettingsError, TemplateError:
         if good is None:
             raise
         return EditRollout(good, None)

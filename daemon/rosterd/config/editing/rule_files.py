@@ -1,13 +1,11 @@
 """Reads the files that the rules of services name: password files and maintenance pages."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import cache, partial
 from pathlib import Path
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 from rosterd.errors import SettingsError
 from rosterd.model.watched_file import WatchedFile
@@ -16,8 +14,6 @@ from rosterd.services.rule_sets import RuleSet
 from rosterd.settings import ServiceSettings, Settings
 from rosterd.system.file_reader import FilesHang, read_within
 from rosterd.system.files import not_utf8, read_text
-
-Service = TypeVar("Service", bound=ServiceSettings | RuleSet)
 
 MAX_PASSWORD_BYTES: Final = 100_000
 """About a thousand users. HAProxy searches them one by one."""
@@ -94,7 +90,7 @@ def _files_of(service: ServiceSettings | RuleSet) -> Iterator[tuple[str, Path]]:
     return ((key, Path(file.path)) for key in _READERS if (file := getattr(service, key)))
 
 
-def _filled(settings: Settings) -> tuple[Settings, list[str]]:
+def _filled[Service: ServiceSettings | RuleSet](settings: Settings) -> tuple[Settings, list[str]]:
     problems: list[str] = []
 
     @cache

@@ -9,8 +9,6 @@ A separable template (`server_loops`) is rendered as a frame with a placeholder 
 Any other template is rendered whole for each change.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence

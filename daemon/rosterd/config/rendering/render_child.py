@@ -16,8 +16,6 @@ after its own `LENGTH`.
 | `FORK` | starts a copy of itself | none |
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pickle

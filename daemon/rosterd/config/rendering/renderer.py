@@ -4,8 +4,6 @@ A process that dies during a request is replaced and the request repeated once, 
 cancelled request kills the process, because its late response would be taken for that of the next request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal
@@ -168,7 +166,7 @@ class Renderer:
         async with self._one_at_a_time:
             try:
                 await self._call(template, pickled((COMPILE, template)), count=0, max_text=0)
-            except (_ProcessLost, RenderFailed):
+            except _ProcessLost, RenderFailed:
                 self.close()
 
     async def fork(self) -> Renderer:

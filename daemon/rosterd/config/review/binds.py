@@ -1,7 +1,5 @@
 """Finds what disagrees with the `bind` lines of the rendered file: a key of the settings, or keepalived. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from rosterd.config.listeners import Listeners

@@ -1,7 +1,5 @@
 """Finds the keys of a service that the rendered file overrules."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from rosterd.config.review.finding import Finding

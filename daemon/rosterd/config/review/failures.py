@@ -1,7 +1,5 @@
 """Makes findings of the error that has ended a check."""
 
-from __future__ import annotations
-
 import re
 
 from rosterd.config.review.finding import Finding

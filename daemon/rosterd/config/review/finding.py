@@ -1,7 +1,5 @@
 """A finding of `rosterd check`, and how the sentences of other packages become findings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 

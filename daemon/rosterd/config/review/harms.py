@@ -1,7 +1,5 @@
 """What the daemon keeps of the findings that are errors if new, and for how long it warns of them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from typing import Final, NamedTuple

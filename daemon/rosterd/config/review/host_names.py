@@ -1,7 +1,5 @@
 """Finds servers by host name that end all sites once the name stops resolving, or that trade places at a reload."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterator
 

@@ -1,7 +1,5 @@
 """Finds frontends whose idle connections stay with an old worker, which takes no command and so knows no new server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from rosterd.config.review.finding import Finding

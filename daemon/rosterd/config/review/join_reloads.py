@@ -1,7 +1,5 @@
 """Finds what makes a join or a leave reload HAProxy, and says what such a reload does to open sessions."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from functools import partial

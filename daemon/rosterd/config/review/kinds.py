@@ -3,8 +3,6 @@
 The ids are public for good. `tools/reference/findings.toml` has their meanings, for the manual.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 

@@ -1,7 +1,5 @@
 """Finds server options whose value is a member's tag. Without the tag, HAProxy takes the next word as the value."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from itertools import pairwise

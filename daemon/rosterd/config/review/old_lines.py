@@ -1,7 +1,5 @@
 """Finds where the loop differs from all old lines of its section, so that a member gets other traffic than they do."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Finds lines that lose their effect where a line of the operator's meets one of rosterd's."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from rosterd.config.review.finding import Finding

@@ -3,8 +3,6 @@
 Source: HAProxy's configuration manual, "retry-on", "disable-l7-retry" and "Using ACLs to form conditions".
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Container, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Finds the findings that say the same of several sections. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final

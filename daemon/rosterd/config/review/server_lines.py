@@ -1,7 +1,5 @@
 """Finds server lines with which a service's requests go to other servers than they did without members."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from rosterd.config.review.finding import Finding

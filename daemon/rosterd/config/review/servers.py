@@ -1,7 +1,5 @@
 """Tells the `server` lines of a section apart: those of the sample members, and the template's own."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -3,8 +3,6 @@
 A table for a rate limit has no such rule.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

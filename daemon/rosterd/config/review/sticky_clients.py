@@ -1,7 +1,5 @@
 """Finds the lines with which clients that should stay on a server are moved or cut off."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from rosterd.config.review.finding import Finding

@@ -4,8 +4,6 @@
 states and shares, and `process` names what the unit or the container has provided.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

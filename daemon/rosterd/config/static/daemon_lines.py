@@ -1,7 +1,5 @@
 """Removes the lines that serve only the daemon, and finds those that cannot work without it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 With the old paths, the file would pass `haproxy -c`, and fail at the first start without rosterd.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Names what HAProxy's process has got from rosterd's unit or container: its user, its group and its variables."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Gives fixed server lines the states and the shares that the servers have under the daemon."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import replace
 

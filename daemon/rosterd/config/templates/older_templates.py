@@ -1,7 +1,5 @@
 """Keeps the meaning of custom templates that were written for an earlier release. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

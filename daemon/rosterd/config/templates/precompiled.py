@@ -4,8 +4,6 @@ They are code, so a process loads none that it could have written. An entry is n
 from, so a stale one is never found.
 """
 
-from __future__ import annotations
-
 import marshal
 import os
 import pickle

@@ -12,8 +12,6 @@ The *frame* is the text around the server lines, with a placeholder line for eac
 a template is not separable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass, replace

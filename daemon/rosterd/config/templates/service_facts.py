@@ -1,10 +1,8 @@
 """The facts of each service: what the rendered file says, and the settings where it does not tell. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import fields, replace
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from rosterd.config.templates.template import Template
 from rosterd.config.templates.template_variables import SAMPLES, Trial
@@ -15,8 +13,6 @@ from rosterd.proxy.config_text.health_rules import backends_read_by_rules
 from rosterd.proxy.config_text.parser import ParsedSection
 from rosterd.proxy.config_text.shipped_check import shipped_timeout
 from rosterd.settings import ServiceSettings
-
-_Facts = TypeVar("_Facts", BackendFacts, CheckFacts)
 
 _SAMPLE_NAMES: Final = frozenset(each.name for each in SAMPLES)
 _OF_NO_SERVICE: Final = BackendFacts()
@@ -103,7 +99,7 @@ def after_changes(service: ServiceSettings, tried: BackendFacts, assumed_then: B
     return replace(_with_changes(tried, assumed_then, assumed), check=check)
 
 
-def _with_changes(facts: _Facts, before: _Facts, after: _Facts) -> _Facts:
+def _with_changes[Facts: (BackendFacts, CheckFacts)](facts: Facts, before: Facts, after: Facts) -> Facts:
     """Return the facts with each value in which `after` differs from `before`."""
     changed = (each.name for each in fields(facts) if getattr(before, each.name) != getattr(after, each.name))
     return replace(facts, **{name: getattr(after, name) for name in changed})

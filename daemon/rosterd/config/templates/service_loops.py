@@ -5,8 +5,6 @@ loop's body reads, if the template keeps no state (`template_analysis`). Its out
 values. A loop that looks at other services, or at its own position, runs in full each time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextvars import ContextVar
 from dataclasses import fields

@@ -1,7 +1,5 @@
 """A template with the files that it includes, as they were read. Without Jinja2: another process renders it."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from functools import lru_cache

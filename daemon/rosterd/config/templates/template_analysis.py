@@ -3,12 +3,10 @@
 Names are compared across all files and scopes, so the analysis may see a dependency that is none, but misses none.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias
 
 from jinja2 import nodes
 
@@ -23,8 +21,6 @@ _LAZY: Final = frozenset(
 """Filters that return an iterator, which is state if it is kept in a variable."""
 
 REFERENCES: Final = nodes.Extends, nodes.Include, nodes.Import, nodes.FromImport
-
-_Statement = TypeVar("_Statement", bound=nodes.Stmt)
 
 
 class Tree:
@@ -81,7 +77,7 @@ Trees: TypeAlias = Mapping[str, Tree]
 """The files of a template by the names that include them."""
 
 
-def statements_in(node: nodes.Node, *kinds: type[_Statement]) -> Iterator[_Statement]:
+def statements_in[Statement: nodes.Stmt](node: nodes.Node, *kinds: type[Statement]) -> Iterator[Statement]:
     """Yield what `node.find_all` would, without searching the expressions, which are most of a tree."""
     for child in node.iter_child_nodes():
         if isinstance(child, kinds):

@@ -10,8 +10,6 @@
   of the process that has made it. The shipped files may come `precompiled`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
@@ -154,7 +152,7 @@ def included_names(source: str, label: str) -> tuple[str, ...]:
     """Return the names of the files that a source includes; none if it has a mistake, which `compiled` reports."""
     try:
         return tuple(reference.name for reference in _references(Tree(_PARSER.parse(source)), label))
-    except (TemplateSyntaxError, TemplateError, SyntaxError, ValueError, RecursionError):
+    except TemplateSyntaxError, TemplateError, SyntaxError, ValueError, RecursionError:
         return ()
 
 

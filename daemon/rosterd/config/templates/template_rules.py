@@ -13,8 +13,6 @@ Pure. The template is rendered without servers and with samples of every kind, a
 - Text that cannot be checked (lines between `.if` and `.endif`, words with `$`) counts as correct.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence

@@ -3,8 +3,6 @@
 Pure, and fast to import: the rendering process imports this module instead of the settings.
 """
 
-from __future__ import annotations
-
 import io
 import pickle
 import sys

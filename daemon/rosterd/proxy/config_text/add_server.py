@@ -7,8 +7,6 @@ HAProxy are in `runtime_api/master.py`, the limits of a command in `runtime_api/
 Sources: HAProxy's configuration manual, "Server and default-server options", and management guide, "add server".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import lru_cache

@@ -7,8 +7,6 @@
 Sources: HAProxy's configuration manual, "option httpchk" and "http-check"; `proxy_parse_httpcheck` in its `tcpcheck.c`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -3,8 +3,6 @@
 The `description` tells which configuration a worker runs, and the runtime socket takes rosterd's commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from rosterd.proxy.config_text.lines import ConfigLine, section_texts

@@ -1,7 +1,5 @@
 """Explains HAProxy's errors about a configuration, and filters its repeated warnings."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

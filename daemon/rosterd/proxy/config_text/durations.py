@@ -1,7 +1,5 @@
 """Reads a time as HAProxy's configuration writes it. Pure."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -3,8 +3,6 @@
 Source: HAProxy's configuration manual, "Environment variables", "Conditional blocks" and "setenv".
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence

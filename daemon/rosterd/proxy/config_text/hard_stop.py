@@ -1,7 +1,5 @@
 """Whether a configuration's `hard-stop-after` is the one that the settings ask for. Pure."""
 
-from __future__ import annotations
-
 from math import isclose
 
 from rosterd.proxy.config_text.durations import seconds_of

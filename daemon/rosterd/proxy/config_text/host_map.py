@@ -5,8 +5,6 @@ HAProxy reads the file when it starts, and takes single changes at run time. Of 
 the first. So a map is written with one entry for each key, and read by that rule, since 0.10.0 could write two.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 

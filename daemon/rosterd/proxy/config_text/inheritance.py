@@ -6,17 +6,12 @@ A proxy inherits from the `defaults` section that it names after `from`, or else
 Source: HAProxy's configuration manual, "Proxies".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
-from typing import TypeVar
 
 from rosterd.proxy.config_text.lines import SectionText, section_texts
 
-T = TypeVar("T")
 
-
-def with_inherited(
+def with_inherited[T](
     text: str, nothing: T, extended: Callable[[T, SectionText, int], T]
 ) -> Iterator[tuple[int, SectionText, T]]:
     """Yield each section with the number of its first line, and with what it inherits.

@@ -4,8 +4,6 @@ With `option logasap`, HAProxy writes the bytes and the duration so far as `+54`
 2.6 has no other way to log them, so they become strings there.
 """
 
-from __future__ import annotations
-
 import re
 
 from rosterd.proxy.config_text.lines import ConfigLine

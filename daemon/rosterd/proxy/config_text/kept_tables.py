@@ -9,8 +9,6 @@
 Source: HAProxy's configuration manual, "Peers".
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -10,8 +10,6 @@ Pure, and the only module that splits a text into lines and words. Rules:
 Sources: HAProxy's configuration manual, "Quoting and escaping", "Conditional blocks" and "Proxies".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache

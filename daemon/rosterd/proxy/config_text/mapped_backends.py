@@ -3,8 +3,6 @@
 HAProxy takes a name that no backend has for no match, so the request goes to `default_backend`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final, NamedTuple

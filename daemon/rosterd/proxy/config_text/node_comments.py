@@ -4,8 +4,6 @@ HAProxy does not know a server's node, and after a restart of the balancer its a
 Without these comments, a line with `server.node` would change meanwhile, and with it the cookie of its sessions.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 

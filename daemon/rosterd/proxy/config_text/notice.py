@@ -4,8 +4,6 @@ The comment shares the first line with whatever stands there, so each line has t
 rendered text and in HAProxy's messages. Its checksum covers the rest, and so reveals an edit even after a restart.
 """
 
-from __future__ import annotations
-
 import re
 from hashlib import blake2b
 

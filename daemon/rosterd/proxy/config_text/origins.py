@@ -3,8 +3,6 @@
 The renderer keeps no such record, so the lines are compared. An index makes a search cheap in a file of any size.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence

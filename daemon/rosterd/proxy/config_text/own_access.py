@@ -1,7 +1,5 @@
 """Fits two shortcuts of the shipped template to the rest of the file, where they would let others in. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from typing import Final

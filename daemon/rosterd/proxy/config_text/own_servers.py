@@ -4,8 +4,6 @@ They are the servers that the template writes without any member. Every other li
 container's engine gives to another program after a restart. `rosterd_node/shared/stored_servers.py` reads the comments.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The frontends and backends of a configuration, each with the lines that it inherits from `defaults`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

@@ -8,8 +8,6 @@
 Source: HAProxy's configuration manual, "Using ACLs to form conditions".
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ The rendered lines are compared with those that the shipped template writes for 
 about checks, and any other option of the server, may change what passes. The answer is then no.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

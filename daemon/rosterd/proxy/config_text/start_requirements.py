@@ -10,8 +10,6 @@ Sources: HAProxy's configuration manual, "Process management and security", "Add
 `dgram-bind`, and `program`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise

@@ -6,8 +6,6 @@ an edit of them.
 Sources: HAProxy's management guide, "show servers state"; `src/server_state.c`.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ custom rule there that depends on the client's connection or on other variables 
 request in. Such a service gets no fallback.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Final

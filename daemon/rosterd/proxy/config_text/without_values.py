@@ -3,8 +3,6 @@
 Only words that are known to be harmless pass, since a mistake can put a password anywhere, also at a line's start.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final, NamedTuple

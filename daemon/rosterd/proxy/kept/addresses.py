@@ -8,8 +8,6 @@ A move lasts until the line's own address or port is edited. If any edit of the 
 that edit, and writes would return to a former leader.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple, TypeAlias

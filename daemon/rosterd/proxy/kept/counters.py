@@ -4,8 +4,6 @@ They go through `stats-file`, in which a new worker finds them by `guid`. HAProx
 with it 3.4.7 loses the totals of backends. The file is emptied after the reload, so that a later start reads nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

@@ -12,8 +12,6 @@ line's by then: perhaps a sorry server.
 Source: `sticking_rule_find_target` and `process_store_rules` in HAProxy's `src/stream.c`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias

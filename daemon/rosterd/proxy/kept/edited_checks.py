@@ -9,8 +9,6 @@ server starts in the state `stopping`, as a new one does. It stays down all the 
 - if one of the last two holds for a server that tracks it.
 """
 
-from __future__ import annotations
-
 from rosterd.model import ServerKey
 from rosterd.proxy.config_text.server_definitions import Configuration, ServerDefinition
 from rosterd.proxy.kept.untried_rows import can_be_untried

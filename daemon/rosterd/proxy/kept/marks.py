@@ -7,8 +7,6 @@
 Source: HAProxy's configuration manual, "stick-table", "track-sc0", "sc-inc-gpc" and "sc_inc_gpc".
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence

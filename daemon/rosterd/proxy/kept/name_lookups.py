@@ -1,7 +1,5 @@
 """Looks up the host names of static servers for a reload, and keeps the answers that come too late for it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 

@@ -1,7 +1,5 @@
 """Asks a HAProxy worker, and DNS, for the facts from which `server_rows` decides."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Container, Mapping
 from functools import partial
 from types import MappingProxyType

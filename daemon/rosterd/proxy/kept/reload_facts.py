@@ -1,7 +1,5 @@
 """What the control loop knows about one reload, and the text of the configuration does not say. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Mapping
 from dataclasses import dataclass, field
 from typing import Final

@@ -22,8 +22,6 @@ from `track`. So rows are built from the new line, and a server whose line is un
 Sources: HAProxy's management guide, "show servers state"; `src/server_state.c`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ It goes through HAProxy's server state file, and for a moved server through the 
 just before the reload and put back right after it, so that a later start of HAProxy reads nothing stale.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Container, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace

@@ -19,8 +19,6 @@ What cannot be kept is logged, and the reload goes ahead: a configuration that n
 that has to fail its check again. Only an address that cannot be written fails the reload, as any text would.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from dataclasses import dataclass

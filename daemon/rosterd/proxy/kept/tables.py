@@ -8,13 +8,12 @@
 A reload that ends nothing asks nothing, and waits for nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import batched
 from typing import Final
 
 import structlog
@@ -166,8 +165,8 @@ async def _read_servers(ask: Ask) -> Backends:
 
 
 async def _send(ask: Ask, commands: Sequence[str]) -> None:
-    for start in range(0, len(commands), _COMMANDS_PER_LINE):
-        await ask(";".join(commands[start : start + _COMMANDS_PER_LINE]))
+    for batch in batched(commands, _COMMANDS_PER_LINE, strict=False):
+        await ask(";".join(batch))
 
 
 def _asking(master: Master, pid: int) -> Ask:

@@ -7,8 +7,6 @@ An edit of `disabled` or `weight` says what state the operator wants. So it is n
 brings a weight or a manual state back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Mapping
 from typing import Final, NamedTuple, TypeAlias
 

@@ -13,8 +13,6 @@ passed, like one that is added at run time. Conditions:
   `agent-check`, `track`), nor `fall 1`, with which it would need `rise` checks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from rosterd.model import Address, RunningServer

@@ -1,7 +1,5 @@
 """The commands of the runtime API for one list or map, and their replies. Pure."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Stores the ledgers of run-time entries, so that they outlast the daemon, HAProxy and a reboot."""
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Mapping

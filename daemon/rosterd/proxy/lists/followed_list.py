@@ -1,13 +1,11 @@
 """One list of one worker: the file's content that it has, the newer one on disk, and what tools have done to it."""
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from rosterd.proxy.lists import entries
 from rosterd.proxy.lists.entries import NO_EDIT, Changes, Entries, Unfit, apart_from, difference
@@ -15,8 +13,6 @@ from rosterd.proxy.lists.ledger import Ledger, changes_between, file_within
 from rosterd.proxy.lists.live_list import LiveList
 from rosterd.proxy.lists.session import Session
 from rosterd.system.event_loop import in_thread
-
-T = TypeVar("T")
 
 LOOK_EVERY_S: Final = 2.0
 ENTRIES_PER_S: Final = 10_000
@@ -227,5 +223,5 @@ class FollowedList:
         self.shown = _UNKNOWN
 
 
-async def _beside_loop(size: int, parse: Callable[[], T]) -> T:
+async def _beside_loop[T](size: int, parse: Callable[[], T]) -> T:
     return await in_thread(size // _BYTES_PER_MEMBER, parse)

@@ -14,8 +14,6 @@ So a ban that expires lifts no lasting one, and a tool that saves its list can s
 A *save* is an edit that holds all of the list's words, and no other change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple

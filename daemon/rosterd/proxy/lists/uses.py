@@ -1,7 +1,5 @@
 """How the rules of a configuration use its lists. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

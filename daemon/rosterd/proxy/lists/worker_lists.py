@@ -1,7 +1,5 @@
 """The lists of one worker: it finds them, gives them what the workers before it had, and looks at them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager

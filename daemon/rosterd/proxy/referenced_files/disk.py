@@ -1,7 +1,5 @@
 """Reads referenced files and their copies, beside the event loop and with a deadline."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterable, Mapping
 from functools import partial
@@ -81,7 +79,7 @@ class Disk:
 
         try:
             return None if digest == ABSENT else await self._readers.run(file.name, read)
-        except (FilesHang, OSError):
+        except FilesHang, OSError:
             return None
 
     async def prune(self, digests: Collection[tuple[str, str]], paths: Collection[str]) -> None:

@@ -1,7 +1,5 @@
 """Finds the files of a configuration that belong to the operator, and not to rosterd."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from contextlib import suppress

@@ -9,12 +9,9 @@ HAProxy reads the files themselves. With `reload.watch_files` there are two exce
 HAProxy always names a list that it rejects. So any other error is no list's fault, and holds up no ban.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import TypeVar
 
 import structlog
 
@@ -25,8 +22,6 @@ from rosterd.proxy.referenced_files.tracked_file import Rejection, TrackedFile
 from rosterd.proxy.referenced_files.tracker import FileTracker
 
 log = structlog.get_logger(__name__)
-
-T = TypeVar("T")
 
 
 class Rejections:
@@ -39,7 +34,9 @@ class Rejections:
     def current(self) -> dict[str, Rejection]:
         return {name: each.rejection for name, each in self._tracker.files.items() if each.rejection}
 
-    async def try_with_copies(self, text: str, attempt: Callable[[str], Awaitable[T]], *, to_reload: bool = False) -> T:
+    async def try_with_copies[T](
+        self, text: str, attempt: Callable[[str], Awaitable[T]], *, to_reload: bool = False
+    ) -> T:
         """Return what `attempt` does with `text`, in which copies replace the files that HAProxy cannot use.
 
         A file counts as rejected if HAProxy refuses the text with it, and accepts the text with its last good copy.

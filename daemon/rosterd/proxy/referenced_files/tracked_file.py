@@ -17,8 +17,6 @@ Each event returns a new record. `step_of` alone says what follows from one:
 Times are monotonic.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace

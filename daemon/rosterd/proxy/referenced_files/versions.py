@@ -1,7 +1,5 @@
 """Reads a referenced file, and tells one content from another. The functions block; `Readers` runs them."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import glob
@@ -12,14 +10,12 @@ from dataclasses import dataclass
 from hashlib import blake2b
 from itertools import chain
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from rosterd.proxy.referenced_files.references import Kind, Reference, in_certificate_list
 from rosterd.system.file_reader import FileReader, FilesHang
 from rosterd.system.files import Stamp, read_regular, read_text, stamp_of
 from rosterd.system.settling import FileState
-
-T = TypeVar("T")
 
 ABSENT: Final = "absent"
 """The digest of a file that does not exist, or cannot be read."""
@@ -67,7 +63,7 @@ def files_of(reference: Reference) -> list[Path]:
         if reference.kind is Kind.CERTIFICATE_LIST:
             listed = dict.fromkeys(in_certificate_list(read_text(path), reference))
             return [path, *chain.from_iterable(map(files_of, listed))]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         pass  # HAProxy's check names what is wrong
     return [path]
 
@@ -153,7 +149,7 @@ class Readers:
         self._stuck: dict[str, FileReader] = {}
         self._one_at_a_time = asyncio.Lock()
 
-    async def run(self, name: str, read: Callable[[], T]) -> T:
+    async def run[T](self, name: str, read: Callable[[], T]) -> T:
         """Return what `read` does with the file of this name. Raises `FilesHang`."""
         async with self._one_at_a_time:
             reader = self._stuck.pop(name, self._shared)
@@ -163,7 +159,7 @@ class Readers:
                 self._note_stuck(name, reader)
                 raise
 
-    async def run_all(self, reads: Mapping[str, Callable[[], T]]) -> dict[str, T]:
+    async def run_all[T](self, reads: Mapping[str, Callable[[], T]]) -> dict[str, T]:
         """Return what each of these quick reads does, by its file's name. A file that hangs is left out.
 
         They share one turn of the thread, since hundreds of turns would cost more than the reads.
@@ -176,7 +172,7 @@ class Readers:
             found |= await self._run_until_one_hangs(left)
         return found
 
-    async def _run_until_one_hangs(self, reads: Mapping[str, Callable[[], T]]) -> dict[str, T]:
+    async def _run_until_one_hangs[T](self, reads: Mapping[str, Callable[[], T]]) -> dict[str, T]:
         found: dict[str, T] = {}
 
         def read_all() -> None:

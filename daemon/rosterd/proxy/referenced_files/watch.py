@@ -3,8 +3,6 @@
 Each file settles by itself, so one that never rests holds up no other. Polling finds what the watcher misses.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """The options of a server whose value may be a password or a token. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

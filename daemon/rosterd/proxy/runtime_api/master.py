@@ -1,7 +1,5 @@
 """HAProxy's master CLI: commands and parsers, versions, messages, and the sessions of old workers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The counts of refused requests, which the shipped template keeps in a stick table."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final, TypeAlias

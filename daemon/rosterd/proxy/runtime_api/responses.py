@@ -1,10 +1,8 @@
 """What all of HAProxy's responses share: terminators, numbers, addresses and errors."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from ipaddress import IPv4Address, ip_address
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from rosterd.errors import ProxyGarbled
 from rosterd.model import Address
@@ -29,7 +27,7 @@ def read_address(text: str) -> Address:
     """Return `ip_address(text)`, for an IPv4 address in a third of the time; raises ValueError as that does."""
     try:
         first, second, third, fourth = [_SMALL_NUMBERS[part] for part in text.split(".")]
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return ip_address(text)
     return IPv4Address(first << 24 | second << 16 | third << 8 | fourth)
 
@@ -50,11 +48,7 @@ def garbled(command: str, line: str) -> ProxyGarbled:
     return ProxyGarbled(f"HAProxy's answer to '{command}' cannot be understood: {quote!r}")
 
 
-K = TypeVar("K")
-V = TypeVar("V")
-
-
-class Recent(Generic[K, V]):
+class Recent[K, V]:
     """Memoizes a pure function for the inputs of the last batch only.
 
     `functools.lru_cache` would either evict all lines of a long text, or keep those of many texts.

@@ -3,8 +3,6 @@
 Counters restart at zero with each worker, unless `proxy.keep_counters` is set.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

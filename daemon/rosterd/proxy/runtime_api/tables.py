@@ -3,8 +3,6 @@
 Source: HAProxy's management guide, "show table", "set table", "clear table" and "show peers".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple

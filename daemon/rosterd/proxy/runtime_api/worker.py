@@ -3,8 +3,6 @@
 Source: HAProxy's management guide, "Unix Socket commands".
 """
 
-from __future__ import annotations
-
 import csv
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ HAProxy must be able to restart from the file at any moment. So the file follows
 configuration that HAProxy is known to fail with. Only one check or write runs at a time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any, NamedTuple

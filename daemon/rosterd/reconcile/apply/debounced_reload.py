@@ -4,8 +4,6 @@ Each pass of the loop whose plan needs a reload calls `request`. The reload `is_
 there is room for another old worker. `reloader.py` then makes it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import structlog

@@ -4,8 +4,6 @@ As with `file_reloads`, no line changes, so it is no part of a plan, and all oth
 A follow-up looks no name up, and each cause has one attempt. So no follow-up leads to another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Mapping
 from functools import partial
 from pathlib import Path

@@ -9,8 +9,6 @@ Three schedulers say when, since their limits differ on purpose:
 | `follow_up_reloads.py` | a late answer of DNS, and a needless `slowstart` |
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 from dataclasses import dataclass, replace
 from functools import partial

@@ -5,8 +5,6 @@ garbage leaves open what was done. If that happens twice in a row the commands m
 instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

@@ -9,8 +9,6 @@
 | is the second in vain | goes on, and validates within the pass |
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from rosterd.config.rollout import EditRollout

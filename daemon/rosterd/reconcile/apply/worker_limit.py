@@ -1,7 +1,5 @@
 """The limit of old workers, which each reload has to respect: every one of them keeps its memory."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import NamedTuple

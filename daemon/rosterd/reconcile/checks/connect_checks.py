@@ -4,8 +4,6 @@ HAProxy counts such a server as up, whatever happens. Nothing else tells a dead 
 In `mode tcp`, the first connection that succeeds is the last: a database blocks a host after many without a login.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from functools import lru_cache

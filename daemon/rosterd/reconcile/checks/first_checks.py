@@ -1,7 +1,5 @@
 """Makes the first health checks that a plan waits for, beside the loop. `own_checks.py` has the rule."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass

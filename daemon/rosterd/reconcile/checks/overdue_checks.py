@@ -1,7 +1,5 @@
 """Applies the rule of `weights.overdue`: sets the health of servers, and makes the daemon's second checks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress

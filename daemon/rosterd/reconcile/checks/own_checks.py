@@ -5,8 +5,6 @@ the servers itself, and adds those that pass as up. It only ever lets a server i
 soon, is added without a result, and HAProxy's check decides and gives the reason.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum, auto
 from functools import cached_property

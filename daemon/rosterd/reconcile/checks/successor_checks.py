@@ -1,7 +1,5 @@
 """Checks the members that would get the route of another service. HAProxy cannot, since they have no server yet."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

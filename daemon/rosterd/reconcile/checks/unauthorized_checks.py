@@ -4,8 +4,6 @@ An application may count each such request as a failed login, and lock its owner
 a check that only connects (`proxy.check_after_401`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from itertools import islice

@@ -1,7 +1,5 @@
 """Keeps the balancers for the template up to date, and stores them. `members/known_balancers.py` has the rules."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, replace
 from ipaddress import ip_address
 from pathlib import Path

@@ -4,8 +4,6 @@ Declarations and the rollback of a canary are no edits: nothing is tried for the
 rejected. A candidate sees the same claims under its own settings, but only the last good revision changes them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial

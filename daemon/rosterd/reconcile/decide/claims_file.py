@@ -5,8 +5,6 @@ in a remembered service. So a protected service is stored beside these, where a 
 parts of a role, whose routes 0.4.0 would keep from their own containers.
 """
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import Any, Final

@@ -4,8 +4,6 @@ Only decisions by the last good revision are recorded, so that a rejected edit l
 beside a running HAProxy inherits its servers, so that none is removed before the agent's first reply.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial

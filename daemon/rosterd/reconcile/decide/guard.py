@@ -1,7 +1,5 @@
 """Gives the isolation guard its facts, and stores them. `policy/hold.py` has its rules."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from dataclasses import replace
 

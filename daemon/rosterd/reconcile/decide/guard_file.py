@@ -1,7 +1,5 @@
 """Stores the removed machines that still count for the isolation guard, so that a restart does not end the guard."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final
 

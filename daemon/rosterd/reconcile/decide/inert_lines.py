@@ -7,8 +7,6 @@ Other servers' options may depend on an away line, except `backup`. With `cookie
 lets the other machines keep their clients.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final

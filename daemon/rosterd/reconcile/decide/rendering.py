@@ -1,7 +1,5 @@
 """Turns the servers of a decision into a configuration."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

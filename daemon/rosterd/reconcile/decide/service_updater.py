@@ -1,7 +1,5 @@
 """Keeps the table of services up to date, and hands a route to its successor once that passes a check."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Decide: finds the servers and the configuration that HAProxy should have."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ The file has the configured weights; effective ones are set at run time. So a ch
 HAProxy that starts without the daemon spreads the traffic over all servers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial

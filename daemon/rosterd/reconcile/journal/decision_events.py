@@ -3,8 +3,6 @@
 Event names and fields are literals, because a test compares them with docs/reference/log-events.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import islice

@@ -4,8 +4,6 @@ A trace spans from a wake-up until HAProxy has converged, and every event in bet
 kind become one event, or a mass failure would push everything else out of the event buffer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 

@@ -1,7 +1,5 @@
 """Counts the reloads, and remembers how the last one has ended."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Logs what has changed in the effective weights: zones, panic mode and ejections."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import structlog

@@ -7,8 +7,6 @@
 - `enable server` turns it into a held server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple

@@ -5,8 +5,6 @@ and address. That needs stable addresses: otherwise the same name and address ma
 stored state only passes from a machine's ports on to its new ports.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Container, Mapping
 from dataclasses import dataclass, replace
 from typing import Final

@@ -4,8 +4,6 @@ A state is restored on a new worker until it is seen there or the server is no l
 a crash ends it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 
 from rosterd.model import AdminState, ServerKey

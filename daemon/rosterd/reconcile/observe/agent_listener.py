@@ -1,7 +1,5 @@
 """Receives what the Serf agent reports. It is pushed to the loop, and not polled."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import structlog

@@ -1,7 +1,5 @@
 """Brings edits of the settings and the template into the loop, and tells the service manager about them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from rosterd.config.editing.edits import Edits

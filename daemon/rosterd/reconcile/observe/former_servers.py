@@ -5,8 +5,6 @@ that had stayed would need those checks too. A place is known by address and por
 another name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from itertools import chain

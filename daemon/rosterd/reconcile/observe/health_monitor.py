@@ -1,7 +1,5 @@
 """Follows the health of servers: logs what goes up or down, and reacts to checks that hang or get 401."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial

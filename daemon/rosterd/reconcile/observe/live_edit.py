@@ -4,8 +4,6 @@ Such a worker shows the config hash of the unedited file, so only the time of it
 the edit may be all that keeps the site up.
 """
 
-from __future__ import annotations
-
 from rosterd.errors import ProxyError
 from rosterd.model import Running
 from rosterd.proxy.config_file import ConfigFile, KeptEdit

@@ -1,7 +1,5 @@
 """Polls HAProxy, and records what it runs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ A server whose queue is full lets new connections and checks time out, and goes 
 has. A crashed or unplugged server responds to none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from math import inf
 from typing import Final

@@ -1,7 +1,5 @@
 """Decides when HAProxy is polled next, and for which servers. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import ceil
 

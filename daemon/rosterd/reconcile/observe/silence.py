@@ -1,7 +1,5 @@
 """Tells when only a reload can make a silent worker respond again. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Observe: brings the loop's knowledge of HAProxy and of the files up to date."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 

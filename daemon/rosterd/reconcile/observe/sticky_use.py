@@ -5,8 +5,6 @@ milliseconds after its start, and sends the connections of that gap to the first
 a section has had no session for `QUIET_S`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads all servers without holding up a change, since HAProxy takes long to list thousands."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from typing import cast

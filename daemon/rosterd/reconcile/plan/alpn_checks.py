@@ -5,8 +5,6 @@ server is there and its last check has ended. A probe is checked in maintenance 
 is it deleted to restart a check that hangs.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from rosterd.model import (

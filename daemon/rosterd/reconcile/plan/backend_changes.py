@@ -9,8 +9,6 @@ The config hash does not cover these backends, so they are compared with the par
 - A backend is removed like a server: first its host names go, then its servers finish their requests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import chain, filterfalse

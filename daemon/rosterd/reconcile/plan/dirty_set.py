@@ -1,7 +1,5 @@
 """Finds the servers that differ from the desired state, at a cost that follows the number of changes. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final

@@ -9,8 +9,6 @@ maintenance and never gets a request. When its check has passed, the server is m
 A server that has passed the daemon's own check needs none: see `own_checks`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from rosterd.model import AddProbe, Options, RemoveProbe, Server

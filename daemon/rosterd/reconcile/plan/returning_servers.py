@@ -8,8 +8,6 @@ ends a ramp, but a reload does.
 - A server that fails a check has had an outage of its own, and ramps up as after any other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from math import inf
 from typing import Final

@@ -5,8 +5,6 @@ from what the daemon has deployed, or after a restart from the files on disk, if
 whose options are unknown is assumed to have those of its service, if all others agree.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 

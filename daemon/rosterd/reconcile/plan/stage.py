@@ -1,7 +1,5 @@
 """Plan: finds the next step from what HAProxy runs toward the goal."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial

@@ -6,8 +6,6 @@ reload would not end it either, so it backs off: it is a reason again after `FIR
 A reason's words may also fit a real change. So it is held only while the text keeps its structure, services and hosts.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final
 

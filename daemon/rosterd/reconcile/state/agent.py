@@ -1,7 +1,5 @@
 """What the local Serf agent has last reported. Pure."""
 
-from __future__ import annotations
-
 from rosterd.model import (
     Address,
     Snapshot,

@@ -1,7 +1,5 @@
 """What the loop has last decided. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import filterfalse

@@ -12,8 +12,6 @@
 Past the deadline, a server with such requests is *finishing*: it is in maintenance, and nothing else is left to do.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from rosterd.config.revision import ConfigRevision

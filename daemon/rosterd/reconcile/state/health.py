@@ -10,8 +10,6 @@ HAProxy's checks decide what is up. An outage needs events of its own, since no 
 - A service that was never up is down once no first check is pending and no healthy server waits for its weight.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final

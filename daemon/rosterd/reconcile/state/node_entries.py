@@ -1,7 +1,5 @@
 """The node entries that this balancer has, and the members as they are with them. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A decision with its inputs and its rendered configuration, reused until one of the inputs changes. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields, replace
 from operator import attrgetter

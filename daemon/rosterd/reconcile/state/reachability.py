@@ -1,7 +1,5 @@
 """Whether the Serf agent or HAProxy responds. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 STARTS_WITHIN_S = 10.0

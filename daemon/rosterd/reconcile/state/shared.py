@@ -1,7 +1,5 @@
 """The state that several stages read, and that the features beside the loop may read too. Pure."""
 
-from __future__ import annotations
-
 from rosterd.reconcile.state.agent import AgentState
 from rosterd.reconcile.state.decisions import Decisions
 from rosterd.reconcile.state.haproxy import HAProxyState

@@ -4,8 +4,6 @@ It ends with another weight from the socket, with a 0 of the daemon's own, and w
 restored as a state of HAProxy, since a script's next weight would end neither.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """When the next write and the next reload may be tried, after one has failed. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from rosterd.reconcile.debounce import Job

@@ -12,12 +12,9 @@ continues at once. `config/rollout.py` has these states.
 An edit that cannot be read never becomes a revision: `config/editing/edits.py` rejects it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TypeVar
 
 import structlog
 
@@ -48,8 +45,6 @@ from rosterd.reconcile.state.outcome import Outcome
 from rosterd.reconcile.verdicts.retries import Retries
 
 log = structlog.get_logger(__name__)
-
-T = TypeVar("T")
 
 
 class Verdicts:
@@ -106,7 +101,7 @@ class Verdicts:
 
     # --- attempts --------------------------------------------------------------------------------------------------
 
-    async def attempt(self, action: Awaitable[T], outcome: Outcome, plan: Reload | None = None) -> T | None:
+    async def attempt[T](self, action: Awaitable[T], outcome: Outcome, plan: Reload | None = None) -> T | None:
         """Await a reload, or without a `plan` a check or a write. Return None if it fails. Raises `ReloadPostponed`."""
         revision = outcome.revision
         try:

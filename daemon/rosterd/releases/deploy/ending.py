@@ -1,7 +1,5 @@
 """The step END, and the ways into it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from rosterd.releases import deploy_words

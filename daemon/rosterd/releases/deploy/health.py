@@ -1,7 +1,5 @@
 """Whether the containers of a version are starting, up or broken."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """How long the steps of a deploy wait."""
 
-from __future__ import annotations
-
 from typing import Final
 
 REHEARSAL_S: Final = 130.0

@@ -1,7 +1,5 @@
 """Parts of messages that several phases share."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

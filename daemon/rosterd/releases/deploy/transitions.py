@@ -1,7 +1,5 @@
 """The table of a deploy's steps, and `advance`, which takes one of them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Final, NamedTuple, TypeAlias

@@ -1,7 +1,5 @@
 """The steps that return to the old version, from UNDO to RETRY_OLD."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

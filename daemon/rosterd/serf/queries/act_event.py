@@ -3,8 +3,6 @@
 Commands send it after their work, and every daemon logs it. Any member can send one, so it is not proof.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, dataclass
 from typing import Final
@@ -48,7 +46,7 @@ def act_in(payload: bytes) -> Act | None:
     """Decode an entry into printable text; None if the payload is invalid."""
     try:
         found = json.loads(payload[:MAX_RECEIVED])
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if not isinstance(found, dict):
         return None

@@ -4,8 +4,6 @@ The JSON has short keys, because Serf limits a response to 1,024 bytes. Any memb
 displayed, never used for routing.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re
@@ -94,7 +92,7 @@ def object_in(payload: bytes) -> Mapping[str, object]:
         raise InvalidPayload(f"it has {len(payload)} bytes, more than {MAX_PAYLOAD}")
     try:
         response = json.loads(payload)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise InvalidPayload("it is not JSON") from None
     if not isinstance(response, dict):
         raise InvalidPayload("it is not a JSON object")

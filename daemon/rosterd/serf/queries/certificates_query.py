@@ -4,8 +4,6 @@ The payload is host names, one a line, and the response has one letter for each.
 can delay a redirect to HTTPS or a trial by a bounded time, and bring one attempt for a name forward.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from enum import Enum
 from typing import Final

@@ -7,8 +7,6 @@ its servers and its stored manual states.
 node. Its payload is that of `server_use_query`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 QUERY: Final = "rosterd-forget"

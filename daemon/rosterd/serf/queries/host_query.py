@@ -4,8 +4,6 @@ The payload is what the operator typed. The response has the names of services, 
 0.4.0 do not respond.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

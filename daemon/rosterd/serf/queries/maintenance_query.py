@@ -7,8 +7,6 @@ A command that sent a whole list would undo the commands that ran since it has r
 which each balancer makes in its own list. 0.13.0 ignores a change, and responds without a state.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterable
@@ -152,7 +150,7 @@ def message_in(payload: bytes) -> Message:
     """Parse a query or a response. Raises InvalidPayload."""
     try:
         found = json.loads(payload)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise InvalidPayload("it is not JSON") from None
     match found:
         case {"at": int(version), "services": list(names), "service": str(service), "state": str(state)}:

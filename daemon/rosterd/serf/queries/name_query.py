@@ -4,8 +4,6 @@ The node cannot tell by itself: an agent does not learn of members that had fail
 The payload is the name. `rosterd_node/member/exact_name.py` reads the response.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 from collections.abc import Callable, Mapping

@@ -3,8 +3,6 @@
 `rosterd_node/shared/node_services.py` has the format, and reads them.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, replace
 

@@ -4,8 +4,6 @@ A response has room for about 30 services, so they come in pages, in the order o
 name of the page before.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -58,7 +56,7 @@ async def read_lists(ask: Ask, names: Collection[str]) -> Mapping[str, RuleList]
                 responses = await ask(QUERY, last_name.encode(), (name,), WITHIN_S)
                 page = object_in(responses.get(name, b""))
                 lists[name] = RuleList({**known, **digests_in(page)}, is_cut=page.get("c") == 1)
-            except (InvalidPayload, SerfError):
+            except InvalidPayload, SerfError:
                 return
 
     with contextlib.suppress(TimeoutError):

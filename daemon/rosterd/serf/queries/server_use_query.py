@@ -25,8 +25,6 @@ node is out of the traffic. The response to both is a JSON object:
 As in `balancer_query`, any member can send a response.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

@@ -10,8 +10,6 @@ nodes; `releases/comparison.py` says what they mean.
 The figures are totals, so a lost query or response loses nothing.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import starmap
@@ -76,7 +74,7 @@ def counted_in(payload: bytes) -> Counted | str:
     """Parse a response, which any member can forge. If it has no figures, return the reason instead."""
     try:
         response = json.loads(payload)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         response = None
     match response:
         case {"error": str(reason)} if reason:

@@ -1,7 +1,5 @@
 """The blocks `[[declared]]`: the names that members may claim, and the keys that their services inherit. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Annotated, Any, ClassVar, Final, NamedTuple, Self
 

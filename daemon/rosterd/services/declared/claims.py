@@ -15,8 +15,6 @@
 - A service without members keeps its routes for `REMEMBER_S`, so that its requests reach no other application.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, fields, replace

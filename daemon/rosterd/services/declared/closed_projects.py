@@ -3,8 +3,6 @@
 Their declarations count all the same, so their routes lead to 503 and not to another service.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 A member counts while it is alive or still has a server, so that a route lasts as long as the traffic to it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -7,8 +7,6 @@
 A service that has never had a server keeps its routes: it may be closed for a protection that it cannot get.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Iterator, Mapping
 from dataclasses import dataclass, replace
 

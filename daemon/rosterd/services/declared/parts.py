@@ -5,8 +5,6 @@ declare form one service. Usually that is all routes of a role. Otherwise the ea
 and each other one is a part, such as `shop-app-on-web2`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace

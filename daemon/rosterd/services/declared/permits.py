@@ -5,8 +5,6 @@ service closes it. Fences make HAProxy follow the same rule, so that a member's 
 no request for a name that the member could not claim.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache

@@ -3,8 +3,6 @@
 Other tags give a service one value at a time. These add up: a service has the protections of all its members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final

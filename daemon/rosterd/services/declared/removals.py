@@ -4,8 +4,6 @@ That all members have left proves nothing: so does a container that crashes, and
 reboot. Only a Docker host that is alive knows that none of its containers is meant to run.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from rosterd.members.hosts import REMOVED, place_of

@@ -1,7 +1,5 @@
 """What the rollout can ask of an operation, and what it gives each one to work with."""
 
-from __future__ import annotations
-
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The old and the new containers of one service, on all hosts."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Starts, replaces or restarts a data service, such as a database."""
 
-from __future__ import annotations
-
 from rosterd_ctl.apply.fencing import fence_rivals, lift_fence
 from rosterd_ctl.apply.operations.base import Operation, Trial
 from rosterd_ctl.apply.operations.handover import Handover

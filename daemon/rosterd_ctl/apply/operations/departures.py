@@ -3,8 +3,6 @@
 An auxiliary service is only fenced. The convergence starts it again, unless a rival has run on its data by then.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

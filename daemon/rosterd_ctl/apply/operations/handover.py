@@ -3,8 +3,6 @@
 Each host's lock learns of the swap first. If this command dies, or cannot reach a host, the lock there reverts it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from rosterd_ctl.apply.operations.containers import ServiceContainers, running_ids

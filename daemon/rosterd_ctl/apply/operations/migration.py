@@ -1,7 +1,5 @@
 """Runs a migration once, to its end."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

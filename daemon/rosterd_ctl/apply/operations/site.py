@@ -7,8 +7,6 @@ A proxy may refuse to start without its app, and looks the address up only once.
 first, and starts last.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Replaces a worker: a service that has no route, and whose container holds no data of its own."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 

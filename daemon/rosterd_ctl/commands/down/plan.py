@@ -1,7 +1,5 @@
 """The order in which a project's containers go, and what has to be remembered of them. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace

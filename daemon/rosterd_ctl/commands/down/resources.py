@@ -1,7 +1,5 @@
 """Which networks, volumes and files of a host are a project's alone, and may be deleted. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Takes a project's sites off the balancers. A command on one balancer reaches all of them, through the cluster."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Lists and deletes what a host keeps for a project."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath

@@ -1,7 +1,5 @@
 """Which logs and lines the user has asked for. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest

@@ -1,7 +1,5 @@
 """Reads the logs that `rosterd_node.lock.log_keeper` has kept on a host."""
 
-from __future__ import annotations
-
 import gzip
 import zlib
 from datetime import UTC, datetime
@@ -67,5 +65,5 @@ class KeptLogs:
 def _unpacked(content: bytes) -> bytes | None:
     try:
         return gzip.decompress(content) if content else None
-    except (OSError, EOFError, zlib.error):
+    except OSError, EOFError, zlib.error:
         return None

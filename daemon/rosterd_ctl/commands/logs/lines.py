@@ -1,7 +1,5 @@
 """A line of a log, as Docker gives it and as the user sees it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple

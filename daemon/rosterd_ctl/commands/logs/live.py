@@ -1,7 +1,5 @@
 """Reads the log of a container that exists."""
 
-from __future__ import annotations
-
 import subprocess
 import threading
 from collections.abc import Callable, Iterator

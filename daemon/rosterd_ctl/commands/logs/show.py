@@ -1,7 +1,5 @@
 """Finds the chosen logs on all hosts, and prints them as one."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Collection, Iterator, Sequence

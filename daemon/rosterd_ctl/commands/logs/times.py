@@ -1,7 +1,5 @@
 """The times of `--since` and `--until`, as Compose reads them. Pure."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 from typing import Final
@@ -27,7 +25,7 @@ def parse_timestamp(text: str, now: datetime) -> str:
         if re.fullmatch(_NUMBER, text):
             return format_timestamp(datetime.fromtimestamp(float(text), UTC))
         return format_timestamp(datetime.fromisoformat(text).astimezone())
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         raise ValueError(
             f"{text!r} is no time: write an age such as 90m or 24h, or a time such as 2026-01-02T13:23:37Z"
         ) from None

@@ -1,7 +1,5 @@
 """Runs a command of `rosterd` in a balancer's container."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The commands that every balancer carries out: each has its own HAProxy, its own files and its own messages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import click

@@ -1,7 +1,5 @@
 """The commands that `rosterd-host` carries out, on one host. That host may be in no cluster yet."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

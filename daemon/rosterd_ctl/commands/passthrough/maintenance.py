@@ -3,8 +3,6 @@
 The balancer's own names come first, since that is what --service has always meant.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Sequence

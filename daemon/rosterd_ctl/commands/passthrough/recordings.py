@@ -1,7 +1,5 @@
 """`rosterctl record` and `replay`, with a file on this machine."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

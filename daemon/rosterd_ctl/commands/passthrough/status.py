@@ -1,7 +1,5 @@
 """`rosterctl status`: the balancer's status, which also answers for the project's hosts, workers and databases."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence

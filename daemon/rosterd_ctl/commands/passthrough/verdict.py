@@ -1,7 +1,5 @@
 """Makes one verdict of the balancer's status and of what rosterctl has seen on the hosts. Pure."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -60,7 +58,7 @@ def check_in_json(output: str) -> tuple[int, str] | None:
     try:
         status: schema.Verdict = json.loads(output)
         exit_code = ("ok", "warning", "critical").index(status["severity"])
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return None
     problems = [f"{each['kind']}: {each['text']}" for each in status["problems"] if each["listed"]]
     headlines = f"{status['health']['text']}, {status['sync']['text']}"

@@ -1,7 +1,5 @@
 """The admin interface with TLS, as used by programs, commands and attackers."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import ssl

@@ -1,7 +1,5 @@
 """Conditional requests: a client that polls gets 304 while nothing has changed."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 

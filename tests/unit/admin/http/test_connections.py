@@ -1,7 +1,5 @@
 """Limits for clients of the admin interface: they can neither exhaust the daemon nor keep it from stopping."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator

@@ -1,7 +1,5 @@
 """Protection against DNS rebinding: a web page whose name resolves to this machine cannot read the interface."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """The unix socket of the admin interface: its mode from the start, and its group."""
 
-from __future__ import annotations
-
 import grp
 import os
 import stat

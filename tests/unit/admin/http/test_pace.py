@@ -1,7 +1,5 @@
 """Pace of clients: they are served in the order of their arrival, and at most one in each interval."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

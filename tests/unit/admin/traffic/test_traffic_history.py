@@ -1,7 +1,5 @@
 """The traffic of the last hour: periods, changes, charts and the answer for programs."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Traffic figures: the number of questions to HAProxy, and the delay by a HAProxy that does not answer."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field

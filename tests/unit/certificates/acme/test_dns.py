@@ -1,7 +1,5 @@
 """DNS challenges: the settings, the names, the wait and the hook. No request leaves the process."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """What is ordered when: the schedule and the ledger together, in virtual time."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from ipaddress import ip_address

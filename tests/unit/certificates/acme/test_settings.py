@@ -1,7 +1,5 @@
 """The section `acme`, and what it asks of the section `tls`."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.errors import SettingsError

@@ -1,7 +1,5 @@
 """The stored files and the account key."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """One to five balancers under the rules of Let's Encrypt, in virtual time."""
 
-from __future__ import annotations
-
 import random
 from functools import partial
 

@@ -1,7 +1,5 @@
 """A CA's reason in the sentence about a name."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.api import changes

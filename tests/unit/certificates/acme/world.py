@@ -3,8 +3,6 @@
 Schedule, ledger and outcomes are the real ones. The requests between them and the CA, and the surveys, are modelled.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import random

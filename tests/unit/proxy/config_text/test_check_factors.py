@@ -1,7 +1,5 @@
 """The check intervals of each service are recorded in the configuration text, so that a restart keeps them."""
 
-from __future__ import annotations
-
 from rosterd.model import Backend
 from rosterd.proxy.config_text.parser import factors_in, with_factors
 

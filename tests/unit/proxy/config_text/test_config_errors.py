@@ -1,7 +1,5 @@
 """Explanation of a configuration that HAProxy rejects."""
 
-from __future__ import annotations
-
 from rosterd.errors import ConfigRefused
 from rosterd.proxy.config_text.diagnostics import explain
 from rosterd.proxy.config_text.origins import Origins

@@ -1,7 +1,5 @@
 """How HAProxy's configuration is split into lines, words and sections."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.proxy.config_text.lines import ConfigSection, config_lines, template_numbers

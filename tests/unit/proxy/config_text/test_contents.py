@@ -1,7 +1,5 @@
 """Parts of a configuration text: the frame, the options of servers, and the servers that only the template defines."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The map of host names, in the configuration text and in its own file."""
 
-from __future__ import annotations
-
 from rosterd.model import HostChange
 from rosterd.proxy.config_text.host_map import entries_shown, host_changes, hosts_in, map_of, with_hosts
 from rosterd.services.route_map import change_in_words

@@ -1,7 +1,5 @@
 """Selection of the HAProxy warnings that are logged."""
 
-from __future__ import annotations
-
 from rosterd.proxy.config_text.diagnostics import KnownWarnings
 
 ROOT = "HAProxy was started as root without any 'chroot' directive."

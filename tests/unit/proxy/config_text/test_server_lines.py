@@ -1,7 +1,5 @@
 """Server lines read from the rendered text: the options for adding a server at run time, and the obstacles to it."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.proxy.config_text.add_server import Addition, loses_reuse

@@ -1,7 +1,5 @@
 """Backends of a configuration text that HAProxy can create at run time."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.model import BackendSections

@@ -1,7 +1,5 @@
 """Requirements of a HAProxy start on its machine, read from the configuration text."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 import pytest

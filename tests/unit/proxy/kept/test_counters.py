@@ -1,7 +1,5 @@
 """HAProxy's counters during a reload: written before it, emptied after it, and never a reason to fail."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

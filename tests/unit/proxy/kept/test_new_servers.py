@@ -1,7 +1,5 @@
 """Selection of the servers that get no requests after a reload until their first check has passed."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 import pytest

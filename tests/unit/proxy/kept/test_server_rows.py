@@ -1,7 +1,5 @@
 """What static servers keep in a new process. `tests/twins/test_edits.py` has the usual edits, with a real HAProxy."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.proxy.config_text.environment import after_reload, at_start

@@ -1,7 +1,5 @@
 """Commands of each action, and the results read from HAProxy's replies."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import ip_address
 

@@ -1,7 +1,5 @@
 """Fields of HAProxy's answers: the fast parser returns the same values as the standard library."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 import pytest

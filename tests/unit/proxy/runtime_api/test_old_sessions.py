@@ -1,7 +1,5 @@
 """Sessions of an old worker, read from recorded lines of HAProxy 2.6 and 3.4."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.errors import ProxyGarbled

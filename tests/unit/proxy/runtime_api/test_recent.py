@@ -1,7 +1,5 @@
 """Results that are reused in the next round."""
 
-from __future__ import annotations
-
 from rosterd.proxy.runtime_api.responses import Recent
 
 

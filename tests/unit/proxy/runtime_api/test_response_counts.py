@@ -1,7 +1,5 @@
 """How many requests each server has answered, and how many of these with an error."""
 
-from __future__ import annotations
-
 from rosterd.model.counters import Counters
 from rosterd.proxy.runtime_api.stats import counters_in
 

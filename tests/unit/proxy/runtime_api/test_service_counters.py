@@ -1,7 +1,5 @@
 """Counters of whole services in HAProxy's statistics."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.errors import ProxyGarbled

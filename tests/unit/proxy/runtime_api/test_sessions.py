@@ -1,7 +1,5 @@
 """Running requests and first checks of the servers, for which the steps of a plan wait."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st

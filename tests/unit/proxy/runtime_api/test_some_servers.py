@@ -1,7 +1,5 @@
 """Reading a few servers by `show stat`. An incomplete row gives no result."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import IPv4Address
 

@@ -1,7 +1,5 @@
 """Traffic figures, read from answers of several HAProxy versions."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Descriptions of runtime actions, as they stand in the log."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 import pytest

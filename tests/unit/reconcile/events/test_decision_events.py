@@ -1,7 +1,5 @@
 """Log events of decisions: a new fact is logged once, and so is its end."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Plans for services that are added and removed, with a template whose backends HAProxy can add at run time."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import IPv4Address
 

@@ -1,7 +1,5 @@
 """Comparison of the desired with the running state: no plan where they agree, and a reason for each difference."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv6Address

@@ -5,8 +5,6 @@ manual drains, first checks of any length, traffic that arrives while a server h
 moment after they were cut.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Address

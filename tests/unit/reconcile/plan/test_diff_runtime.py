@@ -1,7 +1,5 @@
 """Plans for the runtime API: which action comes next, and what it waits for. `test_diff_laws.py` has the properties."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from ipaddress import IPv4Address

@@ -1,7 +1,5 @@
 """The plan as the daemon and `rosterd plan` make it: servers and texts compared, with real templates rendered."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from ipaddress import IPv4Address

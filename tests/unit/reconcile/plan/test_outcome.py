@@ -1,7 +1,5 @@
 """The outcome of a decision: its servers and text, and when it has to be decided again."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

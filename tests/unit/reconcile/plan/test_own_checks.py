@@ -1,7 +1,5 @@
 """Who makes the first check of a new server, and what the daemon's results do to a plan."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

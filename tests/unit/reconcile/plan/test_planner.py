@@ -1,7 +1,5 @@
 """Plans over several turns: what the planner remembers, and what it considers for each plan."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Since when servers are being added or removed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import IPv4Address
 

@@ -1,7 +1,5 @@
 """Health of servers and services: what is up, what has changed, and the log events of the changes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from ipaddress import ip_address

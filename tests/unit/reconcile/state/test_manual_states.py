@@ -1,7 +1,5 @@
 """Manual states of servers on HAProxy: how they are recognized, how long they are kept, and their effect."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from ipaddress import IPv4Address
 from itertools import takewhile

@@ -1,7 +1,5 @@
 """When a worker that does not answer is replaced."""
 
-from __future__ import annotations
-
 import pytest
 
 from rosterd.proxy.runtime_api.master import Processes, Worker

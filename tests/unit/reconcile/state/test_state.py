@@ -1,7 +1,5 @@
 """State of the agent, the members and HAProxy: it is kept while one of them does not answer."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import IPv4Address
 

@@ -1,7 +1,5 @@
 """When a member's stored manual state begins and ends, and how it is stored."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import IPv4Address
 

@@ -1,7 +1,5 @@
 """Commands that were planned for one worker reach the next one, which has the weights of the file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

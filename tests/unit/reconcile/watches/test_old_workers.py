@@ -1,7 +1,5 @@
 """Old workers: their requests end when the time of their service is over, and all others continue."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The responses of thousands of servers are read beside the loop."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from functools import partial

@@ -1,7 +1,5 @@
 """The watch asks the agent for the distance of the zones, and keeps their order while the agent is silent."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 

@@ -6,17 +6,13 @@ the lab, so that the comparison is about handlers and not about mistakes: the co
 ships, with its retries and checks, and the new HAProxy inherits the listeners (`-x`), which loses no connection.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal
 import subprocess
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-from typing import override
+from typing import TYPE_CHECKING, override
 
 from testbed.haproxy_process import BINARY, HAProxyProcess
 from tools.bench.accounting import usage

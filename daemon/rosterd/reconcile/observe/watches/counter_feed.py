@@ -1,7 +1,5 @@
 """The one poller of HAProxy's request counters. It reads only what its subscribers want, and as often as they do."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection

@@ -1,7 +1,5 @@
 """Tells when the only server of a service in panic mode has recovered."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

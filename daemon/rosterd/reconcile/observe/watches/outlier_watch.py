@@ -1,7 +1,5 @@
 """Feeds `weights.ejection` with HAProxy's counters."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from math import ceil

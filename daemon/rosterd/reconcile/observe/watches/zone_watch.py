@@ -1,7 +1,5 @@
 """Feeds `weights.zones` with the agent's round-trip times."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import chain, islice
