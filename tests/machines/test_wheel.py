@@ -43,6 +43,8 @@ def test_three_commands_make_a_balancer_from_a_wheel(distro, tmp_path):
         balancer, web = cluster.machine("lb1"), cluster.web_server("web1")
         download_dependencies(tmp_path / "locked")
         subprocess.run([sys.executable, OWN_PYTHON, tmp_path / "python"], check=True, timeout=300)
+        # pipx takes the newest pip that it finds, and Debian 12's cannot run with this Python.
+        shutil.copy(next((tmp_path / "python").glob("lib/*/ensurepip/_bundled/pip-*.whl")), tmp_path / "locked")
         for machine, command in ((balancer, apt), (web, "apt install serf pipx git")):
             shutil.copytree(tmp_path / "locked", machine.root / "srv/locked")
             shutil.copytree(tmp_path / "python", machine.root / "opt/python", symlinks=True)

@@ -24,6 +24,7 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final
 
 from rosterd.system.process import forbid_core_dumps
+from rosterd.system.tls_clients import use_defaults_of_openssl
 
 if TYPE_CHECKING:
     from apprise import NotifyBase
@@ -201,6 +202,7 @@ def main() -> None:
     """Carry out the request on standard input."""
     signal.alarm(MAX_LIFE_S)
     forbid_core_dumps()
+    use_defaults_of_openssl()
     if system_cas := ssl.get_default_verify_paths().cafile:  # HTTPS then trusts the same CAs as mail
         os.environ.setdefault("REQUESTS_CA_BUNDLE", system_cas)
     request = json.load(sys.stdin)

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from rosterd.certificates.acme.dns_credentials import HookFailed, check_options, check_token, read_options, read_token
+from rosterd.system.tls_clients import use_defaults_of_openssl
 
 if TYPE_CHECKING:
     from lexicon.interfaces import Provider
@@ -97,6 +98,7 @@ def _check_ddns(options: Mapping[str, str]) -> None:
 
 
 if __name__ == "__main__":
+    use_defaults_of_openssl()
     try:
         main(*sys.argv[1:])
     except HookFailed as error:

@@ -135,8 +135,9 @@ def _require_machine(*programs: str) -> pwd.struct_passwd:
     for path in (Path(sys.prefix), Path(sys.executable)):
         if not is_usable_by_services(path):
             raise SetupRefused(
-                f"services cannot use {path.resolve()}: install rosterd with the system's Python, readable for all and "
-                "outside of home directories: `PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx install WHEEL`"
+                f"services cannot use {path.resolve()}: install rosterd and its Python readable for all, and outside "
+                "of home directories: "
+                "`PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx install --python PYTHON WHEEL`"
             )
     if not Path("/run/systemd/system").is_dir():
         raise SetupRefused(f"this needs systemd; without it, see docs/setups/by-hand.md and the files in {SHARE}")
