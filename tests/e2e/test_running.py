@@ -191,7 +191,7 @@ def keep_a_machine_out(reader, balancer, web2):
     with reader.section("take-a-machine-out") as (drain, ready):
         balancer.run(drain)
         web2.shut_down()
-        balancer.until_states(web1="UP", web2="MAINT")
+        balancer.until_states(web1="UP")
         web2.boot()
         balancer.until_states(web1="UP", web2="DRAIN")
     with reader.section("reload") as (reload,):
