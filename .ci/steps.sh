@@ -106,10 +106,15 @@ clone_for_shipped_python() { # FOLDER
 # In a clone without the releases' history, every path counts as changed.
 changed() { # PATH...
     local release
-    if release=$(last_release) && git diff --quiet "$release" -- "$@"; then
+    if release=$(last_release) && git diff --quiet HEAD -- "$@" && [ -z "$(commits_since "$release" "$@")" ]; then
         echo "ci: unchanged since $release: $*" | tee -a "$work/results"
         return 1
     fi
+}
+
+# A commit that only rewrites the syntax of all files does not count.
+commits_since() { # COMMIT PATH...
+    git rev-list --invert-grep --grep='^Use the syntax of ' "$1..HEAD" -- "${@:2}"
 }
 
 # The files in that folder are named after the commits of the releases.

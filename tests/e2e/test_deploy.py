@@ -211,6 +211,7 @@ def test_app_behind_nginx_is_released_undone_and_rolled_back_with_it(lab: Lab, w
     assert Project(web, "wiki", {}, "rosterctl deploy").outcomes == ["kept", "kept", "undone", "kept"]
 
 
+@pytest.mark.release
 def test_app_that_breaks_a_page_behind_an_unknown_front_is_undone(lab: Lab, web: Host) -> None:
     front = {"image": "my-app", "entrypoint": [*PYTHON, FRONT], "labels": ["rosterd.hosts=front", "rosterd.port=8000"]}
     write_project(web, "front", {"front": front, "api": slow_starter(web.home / "front")})

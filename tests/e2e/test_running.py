@@ -100,7 +100,10 @@ class Balancer(Folder):
 
     def until_states(self, **states):
         def present():
-            return {name: row["status"] for name, row in self.servers().items()}
+            rows = self.servers().items()
+            return {
+                name: "DRAIN" if (row["status"], row["weight"]) == ("UP", "0") else row["status"] for name, row in rows
+            }
 
         until(
             lambda: present() == states,
@@ -335,6 +338,7 @@ def kill_the_script(balancer):
     until(lambda: "./replace" in balancer.rosterd("status"), "the advice to run the script again", every_s=1)
 
 
+@pytest.mark.release
 def test_last_release_is_replaced_after_a_refusal_and_two_interruptions(lab, tmp_path):
     balancer = released_balancer(lab, install(LAST, tmp_path))
     address = balancer.host.address

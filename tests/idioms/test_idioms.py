@@ -19,6 +19,9 @@ from tests.support.once import filled_once
 RUNS = 3
 """A difference counts if each of this many runs has it."""
 
+IN_CI = ("galera", "http-without-check", "numbered-cookies", "peers", "persist", "set-by-tool", "track", "tunnel")
+"""One of each kind: a writer, no check, each way to stick, a tool, a tracking backend, and long sessions."""
+
 INTENDED = tomllib.loads(Path(__file__).with_name("intended.toml").read_text(encoding="utf-8"))
 
 
@@ -37,6 +40,10 @@ def intended_for(idiom):
     return {line for each in INTENDED.get("difference", ()) for line in each["lines"].get(idiom.name, ())}
 
 
+def marks_of(idiom):
+    return () if idiom.name in IN_CI else pytest.mark.release
+
+
 async def compare(idiom, folder, programs):
     """Both daemons run at once, so that a stall of the machine meets both."""
     async with asyncio.TaskGroup() as group:
@@ -47,7 +54,7 @@ async def compare(idiom, folder, programs):
     return differences(oracle.result(), tested.result())
 
 
-@pytest.mark.parametrize("idiom", all_idioms(), ids=str)
+@pytest.mark.parametrize("idiom", [pytest.param(each, marks=marks_of(each)) for each in all_idioms()], ids=str)
 def test_clients_get_what_the_last_release_gives_them(tmp_path, idiom, programs):
     intended = intended_for(idiom)
     surprises = None
