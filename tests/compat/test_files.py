@@ -128,7 +128,7 @@ def test_package_restarts_the_daemon_only_with_a_valid_configuration(tmp_path, i
         variables = " ".join(f"{key}='{value}'" for key, value in balancer.daemon.environ.items())
         rosterd = f'{variables} {sys.executable} -m rosterd --settings {balancer.daemon.settings_file} "$@"'
     programs = {
-        "py3compile": ":",
+        "nice": ":",
         "package-files": ":",
         "systemctl": f'[ "$1" = is-active ] && echo active || echo "$@" > {tmp_path}/restarted',
         "setpriv": 'while [ "$1" != --init-groups ]; do shift; done; shift; "$@"',

@@ -61,7 +61,7 @@ class Root:
         files["usr/share/rosterd/package-files"] = (release.tree / "debian/bin/package-files").read_text()
         for name in ("postinst", "prerm"):
             script = (release.tree / "debian" / f"rosterd.{name}").read_text()
-            script = re.sub(r"(nice py3compile|py3clean) .*", ":", script)
+            script = re.sub(r"(nice|py3clean|find) .*/usr/lib/rosterd.*", ":", script)
             files[f"DEBIAN/{name}"] = re.sub(r"(?<= )(/run/|/etc/|/usr/share/)", rf"{self.path}\1", script)
         if release is PRESENT:
             script = (release.tree / "debian/rosterd.postrm").read_text()

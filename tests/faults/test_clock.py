@@ -22,6 +22,7 @@ def test_steps_of_the_wall_clock_change_no_hold_and_fail_no_request(tmp_path: Pa
             "LD_PRELOAD": str(LIBRARIES[0]),
             "FAKETIME_TIMESTAMP_FILE": str(offset),
             "FAKETIME_NO_CACHE": "1",
+            "FAKETIME_FORCE_MONOTONIC_FIX": "0",  # otherwise each timed wait of a thread ends at once
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
             "DONT_FAKE_MONOTONIC": "1",
         }
