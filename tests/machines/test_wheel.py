@@ -17,6 +17,8 @@ from tools.deb import OWN_PYTHON, PLATFORMS
 
 OFFLINE = "cd /srv && PIP_NO_INDEX=1 PIP_FIND_LINKS='/srv/locked /usr/share/python-wheels'"
 """Debian's folder has the wheel of pip, which pipx installs for itself."""
+NEWER_PIP = "/opt/pipx/shared/bin/python -m pip install -U pip"
+"""The manual's remedy. Without an index, pipx cannot renew its pip."""
 FILES = "find /etc/rosterd* /var/lib/rosterd* /usr/local/lib/systemd -type f"
 STATE = f"{FILES}; getent passwd rosterd"
 
@@ -43,7 +45,7 @@ def test_three_commands_make_a_balancer_from_a_wheel(distro, tmp_path):
         balancer, web = cluster.machine("lb1"), cluster.web_server("web1")
         download_dependencies(tmp_path / "locked")
         subprocess.run([sys.executable, OWN_PYTHON, tmp_path / "python"], check=True, timeout=300)
-        # pipx takes the newest pip that it finds, and Debian 12's cannot run with this Python.
+        # Debian 12's pip cannot run with this Python.
         shutil.copy(next((tmp_path / "python").glob("lib/*/ensurepip/_bundled/pip-*.whl")), tmp_path / "locked")
         for machine, command in ((balancer, apt), (web, "apt install serf pipx git")):
             shutil.copytree(tmp_path / "locked", machine.root / "srv/locked")
@@ -53,6 +55,7 @@ def test_three_commands_make_a_balancer_from_a_wheel(distro, tmp_path):
         shutil.copy(built_wheel(copied_tree(tmp_path / "tree"), tmp_path / "wheel"), balancer.root / "srv")
         with_older_python = pipx.replace("--python /opt/python/bin/python3 ", "")
         assert ">=3.14" in balancer.run(f"{OFFLINE} {with_older_python}").output
+        balancer.succeed(f"{OFFLINE} {NEWER_PIP}")
         balancer.succeed(f"{OFFLINE} {pipx}")
 
         nothing = balancer.run(STATE).output
@@ -62,6 +65,7 @@ def test_three_commands_make_a_balancer_from_a_wheel(distro, tmp_path):
 
         copied_tree(web.root / "srv/repository")
         web.succeed("cd /srv/repository && git init && git add . && git -c user.name=a -c user.email=a@b commit -qm a")
+        web.succeed(f"python3 -m venv /opt/pipx/shared && {OFFLINE} {NEWER_PIP}")
         web.succeed(f"{OFFLINE} {pipx.replace('./rosterd-*.whl', 'git+file://localhost/srv/repository')}")
         web.succeed(line)
         until(lambda: answers(balancer) == {"web1"}, "answer of the web node")
