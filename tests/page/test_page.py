@@ -321,6 +321,7 @@ class TestUpdates:
         assert chromium.evaluate(FILTER) == "grayscale(1)"
         assert chromium.evaluate_later(ICON_LOADS) is True, "the icon needs no request"
         assert "web-1" in chromium.text("#services")
+        assert not re.search(r"healthy|\bup\b(?<!not up)", " ".join(chromium.texts(".title, summary.row, tbody")))
         assert ("alert", "") in chromium.roles()
         stage.is_away = False
         chromium.until(lambda page: page.text("#lost") == "", "the end of the error")
@@ -394,6 +395,9 @@ class TestUpdates:
         stage.add_event(joined(5, "web-0"))
         chromium.until(lambda page: "web-0" in page.text("#changes"), "the update")
         assert "10.0.0.1" not in chromium.text("#services")
+        chromium.element("#find input").click()
+        chromium.press(" 10.")
+        chromium.until(lambda page: "10.0.0.1" in page.text("#services"), "the next search to open it again")
 
     def test_live_regions_change_only_with_the_problems(self, chromium: Browser, stage: Stage) -> None:
         """A screen reader reads each change aloud, so growing ages must not change them."""

@@ -4,6 +4,7 @@ The page is complete without JavaScript: the script only fetches it again and re
 from other sites, which its content security policy enforces. The template escapes all text.
 """
 
+import re
 from base64 import b64encode
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -18,6 +19,7 @@ from aiohttp import web
 from rosterd.admin.charts import HEIGHT, SPARK_SLOTS, Charts
 from rosterd.api import acme_wording, schema, wording
 from rosterd.api.changes import changes
+from rosterd.api.problems.kinds import NOT_SERVING
 from rosterd.api.problems.verdict import severity_of
 from rosterd.api.wording import EVERYTHING, Json, Mood, Search, ServiceLines, service_lines, service_state, states_in
 
@@ -56,6 +58,8 @@ _ICONS = ("page.svg", "page-warning.svg", "page-critical.svg")
 _STALE_ICON = f"data:image/svg+xml;base64,{b64encode((_FOLDER / 'page-warning.svg').read_bytes()).decode()}"
 """The favicon while the daemon is unreachable. It is part of the page, since it cannot be fetched then."""
 
+_IN_BACKTICKS = re.compile(r"`([^`]+)`")
+
 _TIME = "%Y-%m-%dT%H:%M:%SZ"
 
 _STATIC = {
@@ -77,7 +81,15 @@ def _template(name: str) -> jinja2.Template:
     environment = jinja2.Environment(
         autoescape=True, undefined=jinja2.StrictUndefined, trim_blocks=True, lstrip_blocks=True
     )
+    environment.filters["with_code"] = _with_code
     return environment.from_string(_SOURCES[name], {"stale_icon": _STALE_ICON})
+
+
+def _with_code(text: str) -> str:
+    """Return a sentence as HTML, with the words between backticks as code."""
+    from markupsafe import Markup, escape  # noqa: PLC0415  it comes with jinja2
+
+    return Markup(_IN_BACKTICKS.sub(r"<code>\1</code>", str(escape(text))))  # noqa: S704  it is escaped
 
 
 def search_in(query: Mapping[str, str]) -> Search:
@@ -107,7 +119,7 @@ def render(
     beside: Beside = NOTHING_BESIDE,
     search: Search = EVERYTHING,
 ) -> str:
-    problems = [each for each in status["problems"] if each["listed"]]
+    problems = [each for each in status["problems"] if _is_shown(each, status)]
     urgent = [each for each in problems if each["urgent"]]
     services, more_services = _listed(status, search)
     marks = acme_wording.marks(status.get("acme"))
@@ -127,6 +139,7 @@ def render(
         service_states=Counter(_state(each, marks) for each in wording.worst_first(status["services"])),
         more_services=more_services,
         missing=list(filter(search.finds_missing, status.get("missing_nodes", ()))),
+        unmatched=list(filter(search.finds_unmatched, status["unmatched"]["members"])),
         declared=sum(map(wording.is_declared, status["services"])),
         servers=sum(states_in(service).total() for service in status["services"]),
         search=search,
@@ -140,6 +153,14 @@ def render(
     )
 
 
+def _is_shown(problem: schema.Problem, status: schema.Status) -> bool:
+    """Each outage has its reason on the page. Servers that serve before their first check, after an edit, are none."""
+    if problem["kind"] != NOT_SERVING.word:
+        return problem["listed"]
+    serves = any(each["name"] == problem["subject"] and each.get("serving") for each in status["services"])
+    return problem["severity"] == NOT_SERVING.severity.word or not serves
+
+
 def render_now(
     status: schema.Status, events: Iterable[Json], beside: Beside = NOTHING_BESIDE, search: Search = EVERYTHING
 ) -> bytes:
@@ -148,9 +169,11 @@ def render_now(
     )  # a template may not be UTF-8
 
 
-def render_explanation(answer: schema.Explanation, error: str = "") -> bytes:
+def render_explanation(answer: schema.Explanation, error: str = "", typed: str = "") -> bytes:
+    """`typed` is the entry of the form that has caused the `error`."""
     at = datetime.now(UTC).strftime(_TIME)
-    return _template("explanation.html").render(answer=answer, error=error, at=at).encode(errors="replace")
+    page = _template("explanation.html").render(answer=answer, error=error, typed=typed or answer["what_if"], at=at)
+    return page.encode(errors="replace")
 
 
 def first_services(services: Sequence[schema.Service]) -> Sequence[schema.Service]:

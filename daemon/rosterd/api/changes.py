@@ -94,6 +94,7 @@ _BOOKKEEPING = frozenset(
 )
 
 _SERVER_PROBLEMS = ("server.down", "server.kept", "server.ejected", "server.damped", "member.failed", "member.unseen")
+_ENDED_WITH_MEMBER = (*_SERVER_PROBLEMS, "missing_node.noted")
 _RESOLVES = {
     "server.up": ("server.down",),
     "server.released": ("server.kept",),
@@ -101,8 +102,8 @@ _RESOLVES = {
     "server.admitted": ("server.damped",),
     "server.manual_state_cleared": ("server.manual_state_set",),
     "member.joined": ("missing_node.noted",),
-    "member.returned": ("member.failed", "member.unseen", "missing_node.noted"),
-    "member.left": (*_SERVER_PROBLEMS, "missing_node.noted"),
+    "member.returned": ("member.failed", "member.unseen", "server.kept", "missing_node.noted"),
+    "member.left": _ENDED_WITH_MEMBER,
     "missing_node.joined": ("missing_node.noted",),
     "service.up": ("service.down", "service.degraded"),
     "service.recovered": ("service.degraded",),
@@ -223,12 +224,16 @@ def _moods(ordered: Sequence[Json]) -> Mapping[int, Mood]:
     for event in reversed(ordered):
         name = _singular(str(event.get("event")))
         subjects = _subjects(event)
-        is_resolved = all((name, subject) in resolved for subject in subjects)
+        is_resolved = (
+            all((name, subject) in resolved for subject in subjects) or (name, event.get("node", "")) in resolved
+        )
         found[id(event)] = Mood.GOOD if is_resolved else mood_of(event)
         ended = _RESOLVES.get(f"member.{event.get('change')}" if name == "members.changed" else name, ())
         resolved.update((each, subject) for each in ended for subject in subjects)
         if "missing_node.noted" in ended:  # the node may have returned under another Serf name
-            resolved.add(("missing_node.noted", event.get("node")))
+            resolved.update((each, event.get("node")) for each in ("missing_node.noted", "member.failed"))
+        if name == "operator.acted" and str(event.get("act")).startswith("forget "):
+            resolved.update((each, event["act"].removeprefix("forget ")) for each in _ENDED_WITH_MEMBER)
     return found
 
 

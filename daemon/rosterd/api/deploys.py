@@ -103,7 +103,9 @@ def _without_lost_members(candidates: Iterable[Json], events: Sequence[Json]) ->
 def _move(event: Json) -> str:
     if "member" not in event:
         return ""
-    if event.get("event") == "member.updated" and (tag := _STATE_TAG.fullmatch(str(event.get("detail")))):
+    if event.get("event") == "member.updated" and "tag role " in str(event.get("detail")):
+        return "left"
+    if event.get("event") == "member.updated" and (tag := _STATE_TAG.search(str(event.get("detail")))):
         return "drained" if tag[1] in {"drain", "maint"} else "returned"
     return _MOVES.get(str(event.get("event")), "")
 

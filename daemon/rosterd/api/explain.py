@@ -361,7 +361,9 @@ def _in_haproxy(report: Report, service: str, server: Server) -> Iterator[Stage]
         yield _fails("haproxy", f"not in HAProxy yet: {why}", service=service)
         return
     yield _passes("haproxy", f"configured at {server.address} port {server.port}", service=service)
-    if service in report.weights and server.name in report.weights[service].panic_mode.ignored:
+    if server.state is AdminState.MAINT and seen.state is AdminState.MAINT:
+        yield _passes("check", "paused during maintenance", service=service)
+    elif service in report.weights and server.name in report.weights[service].panic_mode.ignored:
         text = "ignored in panic mode: too few servers are healthy"
         yield _passes("check", text, setting="services.panic_ratio", service=service)
     else:
@@ -701,7 +703,10 @@ def _service_explanation(report: Report, service: str, what_if: str) -> schema.E
     canary = None if matched.canary_of else stand_ins(report.services).get(service)
     beside = len(servers_of(report, canary)) if canary else 0
     is_enough = servers + beside >= max(1, min_serving(matched))
-    shown = sorted(entries, key=lambda entry: (entry.name in names, entry.name))[:MAX_MEMBERS] or _last_to_leave(known)
+    lines = report.decided.lines.get(service, {}).values()
+    out_on_purpose = {member_of(line.name) for line in lines if line.state is not AdminState.READY or not line.weight}
+    ranked = sorted(entries, key=lambda entry: (entry.name in names, entry.name in out_on_purpose, entry.name))
+    shown = ranked[:MAX_MEMBERS] or _last_to_leave(known)
     stages = [
         Stage(
             name=entry.node,

@@ -327,10 +327,12 @@ class Search:
     service: str = ""
     start: int = 0
 
-    def finds(self, row: AnyRow, service: str) -> bool:
+    def finds(self, row: AnyRow, service: str, *, has_cookies: bool) -> bool:
         if not self.words:
             return True
         state = _leaving_state(row) if "leaving_for_s" in row else state_of(row)[0]
+        # With cookies, a drain is maintenance in HAProxy.
+        state = f"{_LONG_STATES.get(state, state)} {'drained' if has_cookies and state == 'maint' else ''}"
         line = f"{service} {row['name']} {row.get('address')}:{row.get('port')} {state} {row.get('down_reason', '')}"
         return all(word in line.lower() for word in self.words)
 
@@ -338,13 +340,19 @@ class Search:
         line = f"{row['node']} {row['address']} missing".lower()
         return bool(self.words) and all(word in line for word in self.words)
 
+    def finds_unmatched(self, row: schema.UnmatchedMember) -> bool:
+        line = f"{row['node']} {row['address']} unmatched {' '.join(row['tags'].values())}".lower()
+        return bool(self.words) and all(word in line for word in self.words)
+
     def finds_service(self, service: schema.Service) -> bool:
         name = _searched(service)
-        rows = _all_rows(service)
-        return all(word in name.lower() for word in self.words) or any(self.finds(row, name) for row in rows)
+        found = (self.finds(row, name, has_cookies=service.get("sticky") == "cookie") for row in _all_rows(service))
+        return all(word in name.lower() for word in self.words) or any(found)
 
 
 EVERYTHING = Search()
+
+_LONG_STATES = {"drain": "drained draining", "maint": "maintenance"}
 
 
 def _all_rows(service: schema.Service) -> list[AnyRow]:
@@ -370,7 +378,8 @@ def service_lines(
         return Mood.OUT if "leaving_for_s" in row else Mood.WARN if row["name"] in ejected else state_of(row)[1]
 
     words = _searched(service)
-    candidates = (row for row in _all_rows(service) if search.finds(row, words))
+    has_cookies = service.get("sticky") == "cookie"
+    candidates = (row for row in _all_rows(service) if search.finds(row, words, has_cookies=has_cookies))
     found = sorted((row for row in candidates if mood_of(row) not in hidden), key=lambda row: _RANKS[mood_of(row)])
     states = states_in(service)
     static = {row["name"] for row in static_servers(service)}

@@ -7,7 +7,7 @@ from html.parser import HTMLParser
 import aiohttp
 import pytest
 
-from rosterd.admin.page import MAX_SERVERS, MAX_SERVICES, Beside, render, search_in
+from rosterd.admin.page import MAX_SERVERS, MAX_SERVICES, Beside, render, render_explanation, search_in
 from rosterd.api.problems.kinds import KINDS
 from testbed.loopback import free_port
 from testbed.reports import EARLY
@@ -215,3 +215,23 @@ def test_passing_checks_do_not_make_a_service_healthy(fields: dict[str, object],
     text = render(judged(quiet(service("shop", server("web-1"), **fields))), [], NOW)
     assert f">{headline}</p>" in text
     assert f'<span class="state warn">{state}</span>' in text
+
+
+@pytest.mark.parametrize(
+    ("state", "sticky", "is_found"), [("drain", None, True), ("maint", "cookie", True), ("maint", None, False)]
+)
+def test_search_finds_a_drained_server_by_that_word(state, sticky, is_found):
+    status = judged(quiet(service("nodes", server("web-1"), server("web-2", state=state), sticky=sticky)))
+    assert ('<tr data-key="web-2"' in render(status, [], NOW, search=search_in({"find": "drained"}))) == is_found
+
+
+def test_search_finds_a_node_that_no_service_matches():
+    member = {"name": "db1-1a2b", "node": "db1", "address": "10.0.0.9", "tags": {"role": "db"}}
+    status = judged(quiet()) | {"unmatched": {"total": 1, "members": [member]}}
+    assert "explain?node=db1-1a2b" in render(status, [], NOW, search=search_in({"find": "db1"}))
+
+
+def test_explanation_keeps_a_wrong_entry_and_shows_commands_as_code():
+    answer = {"node": "a", "name": "a", "what_if": "", "gets_traffic": False, "reason": "run `x <b>`", "stages": []}
+    text = render_explanation(answer, "no such key", "policy.nosuch=1").decode()
+    assert ('value="policy.nosuch=1"' in text, "run <code>x &lt;b&gt;</code>" in text) == (True, True)

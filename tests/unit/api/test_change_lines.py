@@ -80,3 +80,19 @@ def test_graceful_stop_leaves_nothing_highlighted():
 def test_changed_lines_are_details_with_their_sign():
     (change,) = changes([event(1, "proxy.reloaded", lines_added=["global: b"], lines_removed=["global: a"])], MANY)
     assert change.details[1:] == ("- global: a", "+ global: b")
+
+
+@pytest.mark.parametrize(
+    ("name", "fields"),
+    [("operator.acted", {"user": "ann", "act": "forget web3", "node": "lb"}), ("member.left", MEMBER)],
+)
+def test_troubles_of_a_node_end_with_it(name, fields):
+    troubles = [event(1, "member.failed", level="warning", **MEMBER), event(2, "server.down", level="warning", **WEB)]
+    assert {change.mood for change in changes(troubles, MANY)} == {Mood.WARN}
+    assert {change.mood for change in changes([*troubles, event(3, name, **fields)], MANY)} == {Mood.GOOD}
+
+
+def test_failure_ends_when_the_node_returns_under_another_name():
+    failed = event(1, "member.failed", level="warning", member="web3-1a2b", node="web3")
+    back = event(2, "member.joined", member="web3-3c4d", node="web3")
+    assert {change.mood for change in changes([failed, back], MANY)} == {Mood.GOOD}

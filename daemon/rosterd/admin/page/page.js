@@ -82,7 +82,15 @@
     const [verdict, ...others] = page.querySelectorAll(".verdict");
     verdict.className = "verdict waiting";
     verdict.textContent = "Unknown";
-    for (const other of others) other.textContent = "";
+    for (const other of [...others, ...page.querySelectorAll(".title .count, .up-count")]) other.textContent = "";
+    for (const state of page.querySelectorAll(".state")) {
+      state.className = "state waiting";
+      state.textContent = "unknown";
+    }
+    for (const chip of page.querySelectorAll(".chip")) {
+      chip.className = "chip waiting";
+      chip.removeAttribute("title");
+    }
     lost.textContent = `rosterd is unreachable. Showing data from ${page.querySelector(".asof time").textContent}.`;
     showInTab(lost.dataset.title, lost.dataset.icon);
     showAge();
@@ -150,8 +158,8 @@
   }
 
   function adopt(here, wanted) {
-    // The reader opens and closes details; the daemon does so only when a search begins or ends.
-    if (here.hasAttribute("data-opened") !== wanted.hasAttribute("data-opened")) here.open = wanted.open;
+    // The reader opens and closes details; the daemon does so only when a search begins, changes or ends.
+    if (here.getAttribute("data-opened") !== wanted.getAttribute("data-opened")) here.open = wanted.open;
     for (const { name, value } of wanted.attributes) {
       if (name !== "open" && here.getAttribute(name) !== value) here.setAttribute(name, value);
     }

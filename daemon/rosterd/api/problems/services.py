@@ -67,7 +67,9 @@ def _outage(service: schema.Service, untagged: Sequence[str], *, has_fallback: b
             text += f"; members without any tag: {first_few(untagged, MAX_NAMED)}"
         yield Problem(kind, name, text)
     elif wording.is_down(service):
-        yield Problem(kinds.NOT_SERVING, name, f"{name} has no server that takes new requests", is_listed=False)
+        has_up = bool(states_in(service)["up"])
+        text = f"{name} has no server that takes new requests{': all that are up have weight 0' if has_up else ''}"
+        yield Problem(kinds.NOT_SERVING, name, text, is_listed=False)
 
 
 def _why_none_is_up(service: schema.Service) -> str:

@@ -2,8 +2,10 @@
 
 import re
 from collections.abc import Sequence
+from itertools import pairwise
 
 from rosterd.escaping import without_hashes
+from rosterd.proxy.config_text.lines import lines_with, may_be_named
 from rosterd.proxy.config_text.origins import Origin, Origins
 from rosterd.proxy.config_text.state_file import INIT_ADDR
 
@@ -14,6 +16,25 @@ MAX_LINE = 200
 """Characters of a quoted line."""
 
 _UNRESOLVED = "could not resolve address"
+
+
+_UNKNOWN_NAME = re.compile(
+    r"[Pp]roxy '(?P<proxy>[^']+)'[^\n]*?: unable to find (?:required )?"
+    r"(?P<kind>use_backend|default_backend|stick-table|resolvers):? '(?P<name>[^']+)'"
+)
+
+
+def with_places(message: str, path: str, text: str) -> str:
+    """Return the message with [path:number] before each error about an unknown name, for which HAProxy has no line."""
+
+    def placed(found: re.Match[str]) -> str:
+        keyword = found["kind"].removeprefix("stick-")
+        for line in lines_with(text, keyword):
+            if (keyword, found["name"]) in pairwise(line.words) and may_be_named(line.section.name, found["proxy"]):
+                return f"[{path}:{line.number}] : {found[0]}"
+        return found[0]
+
+    return _UNKNOWN_NAME.sub(placed, message, count=MAX_LINES)
 
 
 def advice_for_names(*, with_resolvers: bool) -> str:
@@ -38,6 +59,7 @@ def explain(message: str, path: str, text: str, origins: Origins) -> str:
 
     A quote names the template's line that made it, if that is certain. The first such line comes before the message.
     """
+    message = with_places(message, path, text)
     numbers = dict.fromkeys(int(found) for found in re.findall(rf"\[{re.escape(path)}:(\d{{1,9}})\]", message))
     lines = text.split("\n")
     headlines = []

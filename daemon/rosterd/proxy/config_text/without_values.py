@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from rosterd.proxy.config_text.diagnostics import MAX_LINES, with_remedies
+from rosterd.proxy.config_text.diagnostics import MAX_LINES, with_places, with_remedies
 from rosterd.proxy.config_text.lines import SECTIONS
 from rosterd.proxy.config_text.origins import Origin, Origins
 from rosterd.proxy.runtime_api.free_text import HIDDEN, is_free_text
@@ -34,6 +34,7 @@ _NUMBER: Final = re.compile(r"\d{1,6}[a-z]{0,2}")
 
 _CAUSES: Final = (
     *("unknown keyword", "could not resolve address", "unable to find required use_backend", "stats-file", "Lua"),
+    *("unable to find required default_backend", "unable to find required resolvers", "unable to find stick-table"),
     *("cannot bind", "Address already in use", "Cannot assign requested address", "failed to open"),
     *("No such file or directory", "Permission denied", "Too many open files", "Cannot allocate memory"),
     *("Cannot chroot", "Cannot set uid", "Cannot set gid", "Cannot raise FD limit", "Cannot create pidfile"),
@@ -90,7 +91,7 @@ class _Place(NamedTuple):
 def refusal_without_values(message: str, file: RefusedFile | None = None) -> str:
     """Return where HAProxy refuses a file. That begins with the place in the template, if it is known."""
     causes = ", ".join((*(each for each in _CAUSES if each in message), *_LINE_OF_FILE.findall(message)[:1]))
-    places = _places_in(message, file)
+    places = _places_in(with_places(message, file.path, file.text) if file else message, file)
     if places and (first := places[0]).origin:
         subject = "this line" if first.keyword == HIDDEN else f"this `{first.keyword}` line"
         refusal = f"{first.origin}: HAProxy refuses {', and '.join((subject, *map(str, places[1:])))}"

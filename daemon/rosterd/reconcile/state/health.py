@@ -297,7 +297,8 @@ def _server_health(
         return None
     if running is None or not running.checked or (last is not None and last.is_up is running.up):
         return last
-    if running.state is AdminState.MAINT and not running.has_weight:  # a deploy has set it aside, and no check runs
+    # A deploy has set it aside, or an operator has taken it out. No check runs.
+    if running.state is AdminState.MAINT and not (running.has_weight and _why_taken_out(running)):
         return last
     return None if last is None and running.may_return else Health(running.up, now)
 
