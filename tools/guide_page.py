@@ -42,6 +42,8 @@ def guide_page(guide: Path) -> str:
     for token in tokens:
         if token.children:
             token.children = list(_without_foreign_links(token.children, anchors))
+    for table in (token for token in tokens if token.type == "table_open"):
+        table.attrSet("tabindex", "0")  # on a phone it scrolls, also by the keyboard
     return FRAME.replace("{body}", str(MARKDOWN.renderer.render(tokens, MARKDOWN.options, {})))
 
 

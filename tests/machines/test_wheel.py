@@ -17,8 +17,8 @@ from tools.deb import OWN_PYTHON, PLATFORMS
 
 OFFLINE = "cd /srv && PIP_NO_INDEX=1 PIP_FIND_LINKS='/srv/locked /usr/share/python-wheels'"
 """Debian's folder has the wheel of pip, which pipx installs for itself."""
-NEWER_PIP = "/opt/pipx/shared/bin/python -m pip install -U pip"
-"""The manual's remedy. Without an index, pipx cannot renew its pip."""
+NEWER_PIP = "/opt/pipx/shared/bin/python -m pip install --no-index --no-deps --no-build-isolation /srv/locked/pip-*.whl"
+"""The manual's remedy, from the file that our Python brings. Without an index, pipx cannot renew its pip."""
 FILES = "find /etc/rosterd* /var/lib/rosterd* /usr/local/lib/systemd -type f"
 STATE = f"{FILES}; getent passwd rosterd"
 
