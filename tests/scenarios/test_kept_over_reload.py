@@ -111,6 +111,8 @@ backend weighed
         balancer.wait_converged()
         move(balancer, "leader/leader", leader)
         balancer.haproxy.ask("set weight weighed/zero 0; set weight weighed/raised 9; disable server weighed/out")
+        # Until the daemon has seen the move, it tries the wrong port, and holds that edit.
+        balancer.daemon.wait_event("server.manual_state_set", server="zero")
         for right, wrong in [
             (f"server leader {at(former)}", f"server leader {former.address}:2"),
             ("minconn 1", "minconn 2"),
