@@ -154,7 +154,11 @@ def render(
 
 
 def _is_shown(problem: schema.Problem, status: schema.Status) -> bool:
-    """Each outage has its reason on the page. Servers that serve before their first check, after an edit, are none."""
+    """Return whether the page lists a problem. For `not serving`, that differs from `rosterd status`.
+
+    The page gives the reason of every outage. It leaves out the warning that follows the reload for an edit, while
+    servers already take requests and only their first check is pending.
+    """
     if problem["kind"] != NOT_SERVING.word:
         return problem["listed"]
     serves = any(each["name"] == problem["subject"] and each.get("serving") for each in status["services"])
