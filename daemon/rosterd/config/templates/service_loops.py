@@ -127,12 +127,10 @@ class CachingSandbox(Sandbox):
         for name, function in filters.items():
             self.filters[FILTER_PREFIX + name] = function
 
-    def prepare(self, template: Template, trees: Trees) -> dict[str, list[Rewrite]]:
-        rewrites = super().prepare(template, trees)
-        labels = {part.name: part.label for part in template.parts}
-        places = (f"{labels.get(name, template.label)}:{tree.state}" for name, tree in trees.items() if tree.state)
-        self.first_state = next(places, "")
-        if not self.first_state:
+    def prepare(self, template: Template, trees: Trees, first_state: str) -> dict[str, list[Rewrite]]:
+        rewrites = super().prepare(template, trees, first_state)
+        self.first_state = first_state
+        if not first_state:
             self.add_rewrites(template, trees, rewrites)
         return rewrites
 

@@ -6,9 +6,11 @@ Names are compared across all files and scopes, so the analysis may see a depend
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from jinja2 import nodes
+
+from rosterd.config.templates.pieces import PIECE_PREFIX
 
 _STATEFUL: Final = frozenset({"namespace", "cycler", "joiner"})
 _MUTATORS: Final = frozenset(
@@ -21,6 +23,13 @@ _LAZY: Final = frozenset(
 """Filters that return an iterator, which is state if it is kept in a variable."""
 
 REFERENCES: Final = nodes.Extends, nodes.Include, nodes.Import, nodes.FromImport
+
+
+class State(NamedTuple):
+    """A place by which one iteration of a loop could affect a later one."""
+
+    line: int
+    what: str
 
 
 class Tree:
@@ -48,9 +57,8 @@ class Tree:
         return list(statements_in(self.root, nodes.Block))
 
     @cached_property
-    def state(self) -> str:
-        """The first place of `state_in`; empty without one."""
-        return next(state_in(self.root), "")
+    def state(self) -> State | None:
+        return next(state_in(self.root), None)
 
     @cached_property
     def reads_servers(self) -> bool:
@@ -86,15 +94,14 @@ def statements_in[Statement: nodes.Stmt](node: nodes.Node, *kinds: type[Statemen
             yield from statements_in(child, *kinds)
 
 
-def state_in(node: nodes.Node, parent: nodes.Node | None = None, *, in_loop: bool = False) -> Iterator[str]:
-    """Yield each place, as `LINE uses …`, by which one iteration of a loop could affect a later one."""
+def state_in(node: nodes.Node, parent: nodes.Node | None = None, *, in_loop: bool = False) -> Iterator[State]:
     match node:
         case nodes.Name(name=name) if name in _STATEFUL or (name == "loop" and not in_loop):
-            yield f"{node.lineno} uses `{name}`"
+            yield State(node.lineno, f"uses `{name}`")
         case nodes.Getattr(attr=name) | nodes.Const(value=str(name)) if name in _MUTATORS and _is_key(node, parent):
-            yield f"{node.lineno} uses `{name}`"
+            yield State(node.lineno, f"uses `{name}`")
         case nodes.Filter(name=name) if name in _LAZY and not isinstance(parent, nodes.For | nodes.Filter):
-            yield f"{node.lineno} keeps the result of `{name}` without `| list`"
+            yield State(node.lineno, f"keeps the result of `{name}` without `| list`")
     for child in node.iter_child_nodes():
         # A block or an included file can read the `loop` of a loop that does not mention it.
         is_inside = isinstance(node, nodes.For) and any(child is each for each in node.body)
@@ -150,6 +157,7 @@ def _has_servers(name: str, trees: Trees, above: tuple[str, ...] = ()) -> bool:
     inner = (each for node in tree.references if isinstance(node, nodes.Include) for each in _files(node))
     return (
         tree.reads_servers
+        or name.startswith(PIECE_PREFIX)  # the head of its file may have given the servers another name
         or bool(tree.blocks)
         or any(isinstance(node, nodes.Extends) for node in tree.references)
         or any(_has_servers(each, trees, (*above, name)) for each in inner)

@@ -6,18 +6,18 @@
 - Compiling evaluates no expression, so its cost depends on the file's size, and not on what the template computes.
 - The name of an included file is a literal, so that all files of a template are known before it is rendered: they are
   watched, compared and kept together with it. It is a path below the template's folder, or a shipped file.
-- Templates share their unchanged files, so an edit only compiles what it changes. Compiled code stays in the memory
-  of the process that has made it. The shipped files may come `precompiled`.
+- Templates share their unchanged files, and the unchanged `pieces` of a large file, so an edit only compiles what it
+  changes. Compiled code stays in the memory of the process that has made it. The shipped files may come `precompiled`.
 """
 
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, fields
 from functools import cache, lru_cache
 from ipaddress import IPv4Address, IPv6Address
 from types import CodeType, TracebackType
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias, cast
 from weakref import WeakValueDictionary
 
 from jinja2 import BaseLoader, Environment, StrictUndefined, TemplateNotFound, TemplateSyntaxError, Undefined, nodes
@@ -29,6 +29,7 @@ from jinja2.sandbox import SandboxedEnvironment
 
 from rosterd.config.templates import precompiled
 from rosterd.config.templates.older_templates import older_uses, source_to_compile
+from rosterd.config.templates.pieces import cut
 from rosterd.config.templates.template import MAX_TEXT, SHIPPED, SHIPPED_PREFIX, Part, Template
 from rosterd.config.templates.template_analysis import Tree, Trees
 from rosterd.config.templates.template_types import (
@@ -93,6 +94,7 @@ class Sandbox(SandboxedEnvironment):
             lstrip_blocks=True,
             keep_trailing_newline=True,
             optimized=False,
+            cache_size=-1,  # all files and pieces of its one template
         )
         del self.globals["lipsum"]  # random, and unbounded
         del self.filters["random"]
@@ -121,8 +123,11 @@ class Sandbox(SandboxedEnvironment):
         names = ", ".join(service.name for service in services if service.source == "settings") or "none"
         return self.undefined(f"there is no service {name!r}; the settings have {names}")
 
-    def prepare(self, template: Template, trees: Trees) -> dict[str, list[Rewrite]]:  # noqa: ARG002  for subclasses
-        """Return the rewrites that each of a template's files gets before it is compiled."""
+    def prepare(self, template: Template, trees: Trees, first_state: str) -> dict[str, list[Rewrite]]:  # noqa: ARG002  for subclasses
+        """Return the rewrites that each of a template's files gets before it is compiled.
+
+        `first_state` says where the template first keeps state, such as a `namespace`; it is empty without one.
+        """
         return {name: [] for name in trees}
 
 
@@ -151,7 +156,7 @@ _PARSER = Sandbox()
 def included_names(source: str, label: str) -> tuple[str, ...]:
     """Return the names of the files that a source includes; none if it has a mistake, which `compiled` reports."""
     try:
-        return tuple(reference.name for reference in _references(Tree(_PARSER.parse(source)), label))
+        return tuple(reference.name for reference in _references(_File(label, _Version(_MAIN, source))))
     except TemplateSyntaxError, TemplateError, SyntaxError, ValueError, RecursionError:
         return ()
 
@@ -294,12 +299,26 @@ def _custom_version(name: str, source: str) -> _Version:
 
 
 class _File(NamedTuple):
+    """A file, or a piece of it."""
+
     label: str
     version: _Version
+    lines_above: int = 0
 
     @property
     def tree(self) -> Tree:
         return self.version.tree
+
+    def place(self, line: int) -> str:
+        return f"{self.label}:{self.lines_above + line}"
+
+
+class _CompiledFile(CompiledTemplate):
+    lines_above = 0
+
+    def get_corresponding_lineno(self, lineno: int) -> int:
+        """Return the line in the whole file, for a traceback."""
+        return self.lines_above + super().get_corresponding_lineno(lineno)
 
 
 def _copied(value: Any) -> Any:  # noqa: ANN401  a node, or any of its fields
@@ -319,10 +338,12 @@ class _Loader(BaseLoader):
     def load(self, environment: Environment, name: str, _globals: object = None) -> CompiledTemplate:
         if name not in self._files:
             raise TemplateNotFound(name)
-        label, version = self._files[name]
-        with _syntax_errors(label):
+        label, version, lines_above = self._files[name]
+        with _syntax_errors(label, lines_above):
             code = version.code(environment, self._rewrites[name], label)
-        return CompiledTemplate.from_code(environment, code, environment.globals)
+        loaded = cast("_CompiledFile", _CompiledFile.from_code(environment, code, environment.globals))
+        loaded.lines_above = lines_above
+        return loaded
 
 
 @lru_cache(maxsize=_KEPT)
@@ -336,11 +357,18 @@ def _compiled(template: Template, _uncompared: object, kind: type[Sandbox]) -> C
     if SHIPPED in files and (ignored := list(_ignored(files))):
         raise TemplateError("\n".join(ignored))
     with _syntax_errors(template.label):
-        rewrites = environment.prepare(template, {name: file.tree for name, file in files.items()})
+        rewrites = environment.prepare(template, {name: file.tree for name, file in files.items()}, _first_state(files))
     environment.loader = _Loader(files, rewrites)
     for name in _compiled_at_once(files):
         environment.get_template(name)
     return environment.get_template(_MAIN)
+
+
+def _first_state(files: Mapping[str, _File]) -> str:
+    for file in files.values():
+        if state := file.tree.state:
+            return f"{file.place(state.line)} {state.what}"
+    return ""
 
 
 def _compiled_at_once(files: Mapping[str, _File]) -> Iterator[str]:
@@ -352,25 +380,40 @@ def _compiled_at_once(files: Mapping[str, _File]) -> Iterator[str]:
     for name, file in files.items():
         if name == SHIPPED or not name.startswith(SHIPPED_PREFIX):
             yield name
-            yield from (used.name for used in _references(file.tree, file.label) if used.name in files)
+            yield from (used.name for used in _references(file) if used.name in files)
 
 
 def _parsed(template: Template) -> dict[str, _File]:
     files = {}
     for part in (Part(_MAIN, template.source, template.label), *template.parts):
-        version_of = shipped_version if part.is_shipped else _custom_version
+        source = source_to_compile(template, part)
         with _syntax_errors(part.label):
-            files[part.name] = _File(part.label, version_of(part.name, source_to_compile(template, part)))
+            if part.is_shipped:
+                files[part.name] = _File(part.label, shipped_version(part.name, source))
+            else:
+                files |= _custom_file(part, source)
     return files
 
 
+def _custom_file(part: Part, source: str) -> dict[str, _File]:
+    """Return a user's file as its head and its pieces; whole if they do not parse, which also finds a mistake."""
+    head, pieces = cut(source)
+    if pieces:
+        with suppress(TemplateSyntaxError):
+            files = {part.name: _File(part.label, _custom_version(part.name, head))}
+            for name, text, lines_above in pieces:
+                files[name] = _File(part.label, _custom_version(name, text), lines_above)
+            return files
+    return {part.name: _File(part.label, _custom_version(part.name, source))}
+
+
 @contextmanager
-def _syntax_errors(label: str) -> Iterator[None]:
+def _syntax_errors(label: str, lines_above: int = 0) -> Iterator[None]:
     try:
         yield
     except TemplateSyntaxError as error:
         line = "".join((error.source or "").split("\n")[error.lineno - 1 : error.lineno])
-        raise _quoting_error(f"{label}:{error.lineno}", str(error.message), line) from error
+        raise _quoting_error(f"{label}:{lines_above + error.lineno}", str(error.message), line) from error
     except (SyntaxError, RecursionError) as error:  # nested deeper than Python can follow
         raise TemplateError(f"{label}: cannot be compiled: {error}") from error
 
@@ -385,9 +428,9 @@ class _Reference:
     is_base: bool
 
 
-def _references(tree: Tree, label: str) -> Iterator[_Reference]:
-    for node in tree.references:
-        place = f"{label}:{node.lineno}"
+def _references(file: _File) -> Iterator[_Reference]:
+    for node in file.tree.references:
+        place = file.place(node.lineno)
         given = getattr(node, "template", None)
         is_base = isinstance(node, nodes.Extends)
         hint = f"; {_EXTEND_SHIPPED}" if is_base else ""
@@ -409,7 +452,7 @@ def _references(tree: Tree, label: str) -> Iterator[_Reference]:
 
 def _check_references(file: _File, files: Mapping[str, _File], absent: Mapping[str, str]) -> None:
     with _syntax_errors(file.label):
-        references = list(_references(file.tree, file.label))
+        references = list(_references(file))
     for each in references:
         if each.is_base and each.name in files and files[each.name].label == file.label:
             raise TemplateError(f"{each.place}: {each.name} is this file itself; {_EXTEND_SHIPPED}")
@@ -427,7 +470,7 @@ def _bases(name: str, files: Mapping[str, _File]) -> list[str]:
     pending = [name]
     while pending:
         file = files[pending.pop()]
-        for each in _references(file.tree, file.label):
+        for each in _references(file):
             if each.is_base and each.name in files and each.name not in found:
                 found.append(each.name)
                 pending.append(each.name)
