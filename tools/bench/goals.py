@@ -61,6 +61,10 @@ def _beside_floor(work: str, case: str, limit: float) -> Goal:
     return Goal(work, Cell("lists", f"{case}_p50_s"), limit, "`haproxy -c` and a reload", (floor,))
 
 
+def _rate_beside(work: str, scenario: str, limit: float, beside: str, proxy: str) -> Goal:
+    return Goal(work, Cell(scenario, "shipped_rps"), limit, beside, (Cell(scenario, f"{proxy}_rps"),), is_minimum=True)
+
+
 GOALS: Final = (
     _beside_peers("50 servers return, with requests waiting", Cell("burst", "p50_s"), 1.5, "nginx"),
     _beside_peers("`rosterctl exec`", Cell("deploy", "exec_p50_s"), 1.5, "compose"),
@@ -73,15 +77,10 @@ GOALS: Final = (
     ),
     _beside_small_plan("a first plan of 200 services", "first"),
     _beside_small_plan("a later plan of 200 services", "later"),
-    _beside_peers("an edit of the template", Cell("template", "edit_p50_s"), 4.1, "handlers"),
-    Goal(
-        "requests a second on one core",
-        Cell("throughput", "shipped_rps"),
-        0.82,
-        "minimal HAProxy",
-        (Cell("throughput", "retrying_rps"),),
-        is_minimum=True,
-    ),
+    _beside_peers("an edit of the template", Cell("template", "edit_p50_s"), 3.5, "handlers"),
+    _rate_beside("requests a second on one core", "throughput", 0.82, "minimal HAProxy", "retrying"),
+    _rate_beside("the same over TLS", "tls_requests", 0.93, "minimal HAProxy", "retrying"),
+    _rate_beside("the same over TLS", "tls_requests", 2, "Traefik", "traefik"),
     _beside_peers("a join among 10,000 simulated members", Cell("scale_10000", "join_p50_s"), 0.21, "nginx", "envoy"),
     _beside_peers("the same join, p99", Cell("scale_10000", "join_p99_s"), 0.5, "nginx"),
     Goal(
@@ -100,9 +99,7 @@ GOALS: Final = (
 )
 
 _BESIDE_RELEASES: Final = (
-    ("a deploy of a tiny change", Cell("deploy", "p50_s"), 1.0),
-    ("idle CPU use with 10,000 members", Cell("idle", "cpu_percent"), 1.1),
-    ("an edit of an own file with 1,000 backends", Cell("services_own_file", "edit_1000_p50_s"), 0.6),
+    ("an edit of an own file with 1,000 backends", Cell("services_own_file", "edit_1000_p50_s"), 0.5),
     ("one line in a list of a million", Cell("lists", "line_1000000_p50_s"), 1.0),
     ("the daemon's memory with that list", Cell("lists", "line_1000000_peak_mb"), 1.0),
     ("the daemon's memory with a whole list of 100,000", Cell("lists", "whole_100000_peak_mb"), 2),

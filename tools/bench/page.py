@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from tools.bench.machine import ABOUT
-from tools.bench.report import OURS, Cell, Report, releases_among, shown
+from tools.bench.report import Cell, Report, shown
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -121,6 +121,17 @@ COMPARISONS: Final = (
         ),
     ),
     Comparison(
+        "Trials and drains",
+        "The balancer has an own file, and its four servers have stock Serf agents.",
+        (
+            ("an edit of a timeout", "operations", "edit_p50_s"),
+            ("an edit of the health check, which is tried first", "operations", "trial_p50_s"),
+            ("`serf tags -set state=drain` on a node, until it gets no new requests", "operations", "tag_p50_s"),
+            ("the same by `rosterd drain` on the balancer", "operations", "drain_p50_s"),
+            ("until that command returns", "operations", "drain_command_p50_s"),
+        ),
+    ),
+    Comparison(
         "Large clusters",
         "The members are simulated, and the proxies are real. A join lasts until the proxy uses the new server.",
         (
@@ -201,20 +212,18 @@ def markdown(report: Report) -> str:
 
 def _comparison(report: Report, rows: Sequence[tuple[str, str, str]]) -> list[str]:
     """Return a table with a column for each contender. The best value of a row is bold, unless all look alike."""
-    releases = releases_among(name for _, scenario, _ in rows for name in report.get(scenario, {}))
-    columns = {name: name for name in (OURS, *releases)} | _COLUMNS
     values = [
-        {name: value for name in columns if (value := Cell(scenario, figure, name).of(report)) is not None}
+        {name: value for name in _COLUMNS if (value := Cell(scenario, figure, name).of(report)) is not None}
         for _, scenario, figure in rows
     ]
-    names = [name for name in columns if any(name in row for row in values)]
+    names = [name for name in _COLUMNS if any(name in row for row in values)]
     lines = []
     for (words, _, figure), row in zip(rows, values, strict=True):
         texts = {name: shown(figure, value) for name, value in row.items()}
         best = shown(figure, min(row.values())) if len(set(texts.values())) > 1 else None
         cells = {name: f"**{text}**" if text == best else text for name, text in texts.items()}
         lines.append([words, *(cells.get(name, "") for name in names)])
-    return _table(["", *(columns[name] for name in names)], lines)
+    return _table(["", *(_COLUMNS[name] for name in names)], lines)
 
 
 def _throughput(report: Report) -> list[str]:

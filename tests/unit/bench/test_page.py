@@ -59,11 +59,11 @@ def test_goals_of_a_partial_run_are_met_missed_or_not_measured():
     ]
 
 
-def test_earlier_release_gets_a_column_and_a_goal():
-    report = ABOUT | {"idle": {"rosterd": {"cpu_percent": 3.0}, "rosterd 0.7.0 (abc)": {"cpu_percent": 2.0}}}
-    assert "| rosterd | rosterd 0.7.0 (abc) |" in markdown(report)
-    assert "| 3.0 % | **2.0 %** |" in markdown(report)
-    assert [row[3:] for row in goal_rows(report)] == [("1.5", "at most 1.1 x", "MISSED")]
+def test_earlier_release_gets_a_goal_and_no_column():
+    edits = {"rosterd": {"edit_1000_p50_s": 3.0}, "rosterd 0.13.0 (abc)": {"edit_1000_p50_s": 2.0}}
+    report = ABOUT | {"services_own_file": edits}
+    assert "| an edit of that file | 3.0 s |\n" in markdown(report)
+    assert list(goal_rows(report))[-1][3:] == ("1.5", "at most 0.5 x", "MISSED")
 
 
 def test_each_goal_and_row_is_from_the_default_run_of_the_benchmark():

@@ -247,12 +247,12 @@ def _tls(bench: Bench) -> Results:
     with ExitStack() as stack:
         proxies = _start_all(bench, stack, _STARTS, certificate)
         return {
-            "tls_requests": _in_turns(proxies, _on_kept_connections, bench.of(5, 1)),
+            "tls_requests": _in_turns(proxies, _on_kept_connections, bench.of(13, 1)),
             "tls_handshakes": _in_turns(proxies, _on_new_connections, bench.of(3, 1)),
         }
 
 
 SCENARIOS = (
     Scenario(words=("throughput",), results=("throughput",), runs={"rosterd": _plain}, limit_s=240),
-    Scenario(words=("tls",), results=("tls_requests", "tls_handshakes"), runs={"rosterd": _tls}),
+    Scenario(words=("tls",), results=("tls_requests", "tls_handshakes"), runs={"rosterd": _tls}, limit_s=240),
 )
