@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+import shutil
 import signal
 import subprocess
 import tempfile
@@ -14,6 +15,10 @@ from rosterd.errors import ConfigRefused, ProxyBinaryError
 from rosterd.proxy.config_text.diagnostics import advice_for_names, with_remedies
 from rosterd.proxy.config_text.state_file import INIT_ADDR
 from rosterd.proxy.runtime_api.master import parse_messages
+from rosterd.system.files import Stamp, stamp_of
+
+_WITH_LUA = set[Stamp]()
+"""The programs that are known to have Lua. Asking again would take a tenth of each edit."""
 
 
 @contextlib.contextmanager
@@ -89,11 +94,16 @@ async def version_of_binary(binary: str, deadline_s: float) -> str:
 
 async def lacks_lua(binary: str, deadline_s: float) -> bool:
     """Return whether the program says that it was built without Lua; False if it fails, which `check` reports."""
+    program = stamp_of(Path(shutil.which(binary) or binary))
+    if program in _WITH_LUA:
+        return False
     try:
         async with asyncio.timeout(deadline_s):
             _, output = await _run(binary, "-vv", directory=None)
     except TimeoutError, OSError:
         return False
+    if "+LUA" in output.split():
+        _WITH_LUA.add(program)
     return "-LUA" in output.split()
 
 

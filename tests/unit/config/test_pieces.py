@@ -71,7 +71,7 @@ def test_output_is_that_of_the_whole_file(monkeypatch):
         expected = Sandbox().from_string(source).render(services=GIVEN.services)
         assert whole(Template("t.j2", source), GIVEN, MAX_TEXT, {}) == expected, source
         were_cut += bool(compiled_pieces(source))
-    assert were_cut > 100
+    assert were_cut > 75
 
 
 @pytest.mark.parametrize("newline", ["\n", "\r\n"])

@@ -117,8 +117,13 @@ def shipped_parts(names: Iterable[str]) -> tuple[Part, ...]:
             raise Unreadable(f"is none of the shipped files, which are {', '.join(shipped)}")
         if name not in found:
             found[name] = part = shipped[name]
-            pending += _included_names(part.source, part.label)
+            pending += _names_in_shipped(part)
     return tuple(found.values())
+
+
+@cache
+def _names_in_shipped(part: Part) -> tuple[str, ...]:
+    return _included_names(part.source, part.label)
 
 
 def with_current_shipped(template: Template) -> Template:

@@ -1,8 +1,9 @@
 """A template with the files that it includes, as they were read. Without Jinja2: another process renders it."""
 
 import re
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from functools import lru_cache
+from functools import cache, lru_cache
 
 from rosterd.proxy.config_text.origins import Origins
 
@@ -86,8 +87,7 @@ class Template:
     @property
     def may_name_balancers(self) -> bool:
         """False if the template does not use the variables for balancers, which then need not be tracked."""
-        sources = (self.source, *(part.source for part in self.parts))
-        return any(_BALANCERS.search(_COMMENT.sub("", source)) for source in sources if "balancer" in source)
+        return any(self.searched(_names_balancers))
 
     @property
     def has_own_lines(self) -> bool:
@@ -121,16 +121,34 @@ class Template:
         """The template without the shipped fragments."""
         return Template(self.label, self.source, tuple(part for part in self.parts if not part.is_shipped))
 
+    def searched[Found](self, search: Callable[..., Found], *arguments: object) -> Iterator[Found]:
+        """Yield `search(source, *arguments)` for each file. No edit changes a shipped one, so it is searched once."""
+        yield search(self.source, *arguments)
+        for part in self.parts:
+            yield (_with_cache(search) if part.is_shipped else search)(part.source, *arguments)
+
     def origins(self) -> Origins:
         """Return a new index of the lines. Keep it for all searches of one task."""
         return Origins({self.label: self.source} | {part.label: part.source for part in self.parts})
 
 
+@cache
+def _with_cache[Found](search: Callable[..., Found]) -> Callable[..., Found]:
+    return cache(search)
+
+
+def _names_balancers(source: str) -> bool:
+    return "balancer" in source and bool(_BALANCERS.search(_COMMENT.sub("", source)))
+
+
 @lru_cache(maxsize=18)  # six questions about the applied template, the last good one and a candidate
 def _has_in_tags(template: Template, words: re.Pattern[str]) -> bool:
+    return any(template.searched(_source_has_in_tags, words))
+
+
+def _source_has_in_tags(source: str, words: re.Pattern[str]) -> bool:
     """Return whether Jinja code has one of these words. HAProxy's lines and the names of services do not count."""
-    sources = (template.source, *(part.source for part in template.parts))
-    tags = (tag for source in sources if words.search(source) for tag in _TAG.findall(source))
+    tags = _TAG.findall(source) if words.search(source) else ()
     return any(words.search(_SERVICE_BY_NAME.sub("", tag)) for tag in tags)
 
 

@@ -90,8 +90,13 @@ class SectionText(NamedTuple):
                 yield ConfigLine(number, line, written, words, self.head, depth > 0)
 
 
-def section_texts(text: str) -> Iterator[tuple[int, SectionText]]:
-    """Yield the text before the first section and then each section, with the number of its first line."""
+@lru_cache(maxsize=3)  # an edit asks many times about the running text, the new one, and its sample
+def section_texts(text: str) -> Sequence[tuple[int, SectionText]]:
+    """Return the text before the first section and then each section, with the number of its first line."""
+    return tuple(_section_texts(text))
+
+
+def _section_texts(text: str) -> Iterator[tuple[int, SectionText]]:
     head = ConfigSection()
     begin = 0
     number = 1

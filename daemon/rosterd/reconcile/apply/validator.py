@@ -64,8 +64,12 @@ class Validator:
         return has_passed
 
     def begin_ahead(self, desired: Desired, wait_s: float) -> bool:
-        """Validate for a reload in `wait_s`, if that would end before it and still hold. Return whether it does."""
-        if self._writer.is_busy or not self._validation.last_took_s < wait_s <= VALIDATION_HOLDS_S / 2:
+        """Validate for a reload in `wait_s`, if that would still hold then. Return whether it does.
+
+        A long validation has to end before the reload, which would wait for it even if a further edit outdates it.
+        """
+        ends_soon = self._validation.last_took_s < max(wait_s, PATIENCE_S)
+        if self._writer.is_busy or not ends_soon or wait_s > VALIDATION_HOLDS_S / 2:
             return False
         self._begin(desired)
         return True
