@@ -36,6 +36,7 @@ nav:
   - HAProxy follows your Serf cluster:
       - Tutorial: docs/guide/tutorial.md
       - Coming from HAProxy: docs/setups/from-haproxy.md
+      - What happens to your servers: docs/guide/servers.md
       - Running your balancer: docs/setups/running.md
       - Debian packages: docs/setups/debian.md
       - Ansible and autoscalers: docs/setups/ansible.md

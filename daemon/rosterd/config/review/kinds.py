@@ -55,8 +55,8 @@ class Kind(Enum):
     SERVER_HOST_NAME = "server-host-name", WARNING, "templates.md#servers-by-host-name"
     TAG_WITHOUT_DEFAULT = "tag-without-default", HARM, "templates.md#tags-of-members"
     MISSING_COOKIE = "missing-cookie", WARNING
-    DRAIN_CUTS_REQUESTS = "drain-cuts-requests", WARNING, "traffic.md#a-templates-own-cookie"
-    LEAVE_FAILS_REQUESTS = "leave-fails-requests", WARNING, "traffic.md#a-templates-own-cookie"
+    DRAIN_CUTS_REQUESTS = "drain-cuts-requests", WARNING, "../guide/servers.md#sticky-clients"
+    LEAVE_FAILS_REQUESTS = "leave-fails-requests", WARNING, "../guide/servers.md#sticky-clients"
     STATIC_WEIGHTS = "static-weights", WARNING, "templates.md#balancing-by-a-hash"
     UNSTABLE_HASH = "unstable-hash", WARNING, "templates.md#balancing-by-a-hash"
     JOIN_RELOADS = "join-reloads", WARNING, "limits.md#options-of-a-server"
@@ -64,7 +64,7 @@ class Kind(Enum):
     NO_CONNECTION_REUSE = "no-connection-reuse", WARNING
 
     # Other lines of the template
-    OWN_STATE_FILE = "own-state-file", WARNING, "templates.md#what-a-reload-keeps"
+    OWN_STATE_FILE = "own-state-file", WARNING, "../guide/servers.md#what-a-reload-keeps"
     OWN_DESCRIPTION = "own-description", WARNING
     JSON_LOG_REPLACED = "json-log-replaced", WARNING, "templates.md#the-json-access-log"
     IGNORED_LINE = "ignored-line", WARNING, "templates.md#blocks"
