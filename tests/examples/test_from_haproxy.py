@@ -111,7 +111,8 @@ def test_steps_of_the_page_lead_from_a_file_to_a_template(tmp_path: Path) -> Non
         assert all(line in output for line in answer.text.splitlines()), output
         assert output.count("warning") == answer.text.count("cannot start"), output
     finished_settings, finished_template, _ = texts_in(FINISHED)
-    assert finished_settings.endswith(services)
+    assert "weight = 1\n" in services
+    assert finished_settings == services.replace("weight = 1\n", "")
     assert finished_template == SERVER.sub("", template)
 
 
