@@ -105,16 +105,31 @@ clone_for_shipped_python() { # FOLDER
 
 # In a clone without the releases' history, every path counts as changed.
 changed() { # PATH...
-    local release
-    if release=$(last_release) && git diff --quiet HEAD -- "$@" && [ -z "$(commits_since "$release" "$@")" ]; then
+    local release edited
+    if release=$(last_release) && edited=$(changes_since "$release" | edited_among "$@") && [ -z "$edited" ]; then
         echo "ci: unchanged since $release: $*" | tee -a "$work/results"
         return 1
     fi
 }
 
-# A commit that only rewrites the syntax of all files does not count.
-commits_since() { # COMMIT PATH...
-    git rev-list --invert-grep --grep='^Use the syntax of ' "$1..HEAD" -- "${@:2}"
+# Prints the changes of the working tree and of each commit, the newest first. A commit that only rewrites the syntax of
+# all files does not count. A move with an edit appears as a deletion and an addition.
+changes_since() { # COMMIT
+    local git=(git -c core.quotePath=false) format=(--raw --find-renames=100%)
+    "${git[@]}" diff "${format[@]}" HEAD -- &&
+        "${git[@]}" log "${format[@]}" -c --topo-order --format= --invert-grep --grep='^Use the syntax of ' "$1..HEAD" --
+}
+
+# Prints the files of those changes that lie in the paths. A move is no change, but earlier edits count under the old name.
+edited_among() { # PATH...
+    awk -F '\t' -v paths="$*" '
+        function is_watched(file, path) {
+            for (path in watched) if (index(file "/", path "/") == 1) return 1
+            return 0
+        }
+        BEGIN { for (n = split(paths, list, " "); n; n--) watched[list[n]] = 1 }
+        /^:(100644 100644|100755 100755|120000 120000) [0-9a-f ]+ R100\t/ { if (is_watched($3)) watched[$2] = 1; next }
+        is_watched($2) || is_watched($3) { print $NF }'
 }
 
 # The files in that folder are named after the commits of the releases.

@@ -59,3 +59,55 @@ def test_changes_count_from_the_last_release(tmp_path, then, expected):
         tmp_path, f"{TWO_RELEASES}{then}\nfor path in second third; do if changed $path; then touch $path.ran; fi; done"
     )
     assert {file.stem for file in tmp_path.glob("*.ran")} == expected
+
+
+BEFORE_MOVES = """
+export GIT_AUTHOR_NAME=a GIT_AUTHOR_EMAIL=a@b GIT_COMMITTER_NAME=a GIT_COMMITTER_EMAIL=a@b
+save() { git add .; git commit -qm "${1:-Save}"; }
+edit() { echo more >>"$1"; }
+git init -q -b main
+mkdir -p tests/compat/interfaces old new newer
+seq 100 >old/file
+save
+touch "tests/compat/interfaces/$(git rev-parse --short HEAD).txt"
+save
+"""
+MOVE = "git mv old/file new/file"
+
+
+@pytest.mark.skipif(not shutil.which("git"), reason="needs git")
+@pytest.mark.parametrize(
+    ("history", "expected"),
+    [
+        pytest.param(f"{MOVE}; save", "", id="a move"),
+        pytest.param(MOVE, "", id="a staged move"),
+        pytest.param(f"{MOVE}; edit new/file; save", "old new new/file", id="a move with an edit"),
+        pytest.param(f"{MOVE}; chmod +x new/file; save", "old new new/file", id="a move with a new mode"),
+        pytest.param(f"{MOVE}; save; edit new/file", "new new/file", id="an unsaved edit after a move"),
+        pytest.param(f"edit old/file; save; {MOVE}; save", "old new new/file", id="an edit before a move"),
+        pytest.param(
+            f"edit old/file; save; git mv old/file old/other; save; git mv old/other old/file; save; {MOVE}; save",
+            "old new new/file",
+            id="an edit before three moves",
+        ),
+        pytest.param(f"{MOVE}; save; echo other >old/file; save", "old", id="another file under the old name"),
+        pytest.param("git rm -q old/file; save", "old", id="a deletion"),
+        pytest.param("edit newer/file; save", "", id="a folder with a longer name"),
+        pytest.param(f"edit old/file; save 'Use the syntax of 4'; {MOVE}; save", "", id="new syntax before a move"),
+        pytest.param(
+            f"git switch -qc side; {MOVE}; save; git switch -q main; edit other; save; git merge -q --no-edit side",
+            "",
+            id="a merged move",
+        ),
+        pytest.param(
+            f"git switch -qc side; edit old/file; save; git switch -q main; {MOVE}; save; git merge -q --no-edit side",
+            "old new new/file",
+            id="an edit beside a move",
+        ),
+    ],
+)
+def test_changes_follow_a_moved_file(tmp_path: Path, history: str, expected: str) -> None:
+    ask = "for path in old new new/file; do if changed $path; then echo $path; fi; done"
+    done = run(tmp_path, f"{BEFORE_MOVES}{history}\n{ask}")
+    assert done.returncode == 0, done.stderr
+    assert [line for line in done.stdout.splitlines() if line.startswith(("old", "new"))] == expected.split()
