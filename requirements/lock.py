@@ -11,7 +11,7 @@ One file for each place that something is deployed to, and one for each tool's n
 - `bench.lock`: what `make bench` needs besides.
 - `docs.lock`: what `make docs` needs; it goes into an environment of its own.
 - `audit.lock`: the same for `make audit`.
-- `mutants.lock`: what `make mutants` and `make coverage` need besides.
+- `coverage.lock`: what `make coverage` needs besides.
 - `browser.lock`: what `make browser` needs besides, without dependencies: only a script of it is used.
 - `conda.lock`: the client for conda-forge, which any Python from 3.10 on can run.
 - `oldest.lock`: what `make oldest` needs, on Debian 12's Python.
@@ -62,7 +62,7 @@ def requirements() -> dict[str, tuple[str, ...]]:
         "bench.lock": extra["bench"],
         "docs.lock": extra["docs"],
         "audit.lock": extra["audit"],
-        "mutants.lock": extra["mutants"],
+        "coverage.lock": extra["coverage"],
         "matrix.lock": extra["matrix"],
         "browser.lock": extra["browser"],
         "conda.lock": extra["conda"],

@@ -4,12 +4,11 @@
 - `python -m tools.dist`            builds the wheels of rosterd and of its Serf client into dist/
 - `python -m tools.dashboard`       writes the dashboard for Grafana
 - `python -m tools.screenshots`     takes the pictures of the page, of `rosterd top` and of the demo
-- `python -m tools.mutants`         lists small changes of the code that no unit test notices, for `make mutants`
 - `python -m tools.bench`           compares rosterd with other load balancers, for `make bench`
 - `python -m tools.soak`            injects random faults into a cluster under load, for `make soak`
 - `python -m tools.matrix`          runs the tests with other versions of HAProxy and Serf, for `make matrix`
 - `python -m tools.fresh`           runs the README's commands on a fresh system, for `make fresh`
 
-`openapi` and `man_page` are parts of the first, `mutant_run` and `mutant_report` of the mutants.
+`openapi` and `man_page` are parts of the first.
 `site_files` is a hook of MkDocs, for `make docs`.
 """

@@ -132,7 +132,7 @@ def test_unknown_level_is_wrong_usage(tmp_path: Path) -> None:
     """The error lists the levels, and nothing is changed."""
     tree = make_tree(tmp_path / "tree")
     result = run(tree, "everything")
-    levels = "demo|test|lint|bench|mutants|e2e|faults|apps|examples|browser|monitoring|matrix|deb|machines|fresh"
+    levels = "demo|test|lint|bench|coverage|e2e|faults|apps|examples|browser|monitoring|matrix|deb|machines|fresh"
     assert (result.returncode, result.stderr) == (
         2,
         f"usage: compose/setup [{levels}]\n",

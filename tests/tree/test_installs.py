@@ -16,7 +16,7 @@ import pytest
 from testbed.markdown import Page
 
 TREE = Path(__file__).resolve().parents[2]
-OTHERS = {".git", ".venv", ".run", ".programs", ".fresh", ".mutants", "wheels", "build", "dist", "__pycache__"}
+OTHERS = {".git", ".venv", ".run", ".programs", ".fresh", "wheels", "build", "dist", "__pycache__"}
 SUFFIXES = {"", ".sh", ".yaml", ".yml", ".toml", ".cfg", ".conf", ".service", ".md", ".py"}
 INSTALLING = {"install", "download", "wheel"}
 COMMAND = re.compile(r"\bpip[0-9.]*[\"']?(?: -\S+)* (?:install|download|wheel)\b")

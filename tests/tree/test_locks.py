@@ -61,7 +61,7 @@ def direct() -> list[tuple[str, Requirement]]:
         ("bench",): extras["bench"],
         ("docs",): extras["docs"],
         ("audit",): extras["audit"],
-        ("mutants",): extras["mutants"],
+        ("coverage",): extras["coverage"],
         ("conda",): extras["conda"],
         ("oldest",): extras["oldest"] + extras["registrar"],
         ("build",): "\n".join(build),
@@ -103,8 +103,7 @@ def test_package_that_is_required_with_extras_is_pinned_with_them() -> None:
     }
     pinned = {
         (canonicalize_name(pin["name"]), extra)
-        for lock in ("dev", "mutants")
-        for pin in PIN.finditer(LOCKS[lock])
+        for pin in PIN.finditer(LOCKS["dev"])
         for extra in (pin["extras"] or "").strip("[]").split(",")
     }
     assert ("urllib3", "socks") in wanted

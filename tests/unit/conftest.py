@@ -26,10 +26,6 @@ settings.register_profile(
 )
 settings.register_profile("ci", settings.get_profile("unit"), max_examples=100)
 settings.register_profile("random", settings.get_profile("ci"), derandomize=False)
-# `make mutants` runs a test hundreds of times, always in the same way, and some of them in one process.
-settings.register_profile(
-    "mutants", settings.get_profile("ci"), max_examples=20, suppress_health_check=list(HealthCheck)
-)
 settings.load_profile("unit")
 
 
