@@ -39,16 +39,24 @@ def stored(balancer):
     return json.loads((balancer.directory / FILE).read_bytes())
 
 
+def with_whole_name(row):
+    """Up to 0.13.0, the port of a range was stored apart from the name."""
+    whole = dict(row)
+    if "port" in whole:
+        whole["server"] += f":{whole.pop('port')}"
+    return whole
+
+
 def lasting_part(states):
-    """Return the rows by server and port, without the fields that follow HAProxy."""
+    """Return the rows by server, without the fields that follow HAProxy."""
+    states = {**states, "servers": map(with_whole_name, states["servers"])}
     rows = {
-        field: {(row["server"], row.get("port")): dict(row) for row in states.get(field, ())}
-        for field in ("servers", "away", "enabled")
+        field: {row["server"]: dict(row) for row in states.get(field, ())} for field in ("servers", "away", "enabled")
     }
     for row in rows["servers"].values():
         row.pop("worker", None)
     for row in rows["away"].values():
-        del row["state_in_haproxy"]
+        row.pop("state_in_haproxy", None)
     return rows
 
 
@@ -81,7 +89,7 @@ def check_whole(balancer, release, before, serving):
     balancer.until(lambda: state_of(balancer, "web2") is AdminState.MAINT, "the end of the drain")
     after = rewritten(balancer, release)
     assert lost_of(before, after) == []
-    assert [row["state_in_haproxy"] for row in after["away"]] == ["maint", "maint"]
+    assert len(after["away"]) == 2
     assert all(row["worker"] for row in after["servers"])
     assert state_of(balancer, "web1") is AdminState.MAINT
     assert balancer.daemon.server("web3")["kept"] == "enabled"

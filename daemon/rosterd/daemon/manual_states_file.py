@@ -1,7 +1,4 @@
-"""Keeps the manual states in the state directory, so that they outlive the daemon and its container.
-
-Releases before 0.11.0 ignore the fields `away` and `enabled`.
-"""
+"""Keeps the manual states in the state directory, so that they outlive the daemon and its container."""
 
 import asyncio
 import re
@@ -27,7 +24,6 @@ log = structlog.get_logger(__name__)
 FILE: Final = "manual-states.json"
 
 _PORT: Final = re.compile(r":[0-9]+$")
-"""After a rollback, 0.9.0 adopts the servers of a range, and stores their whole names."""
 
 _STATES: Final = {each.value: each for each in (AdminState.DRAIN, AdminState.MAINT)}
 
@@ -74,7 +70,8 @@ def _state_row(key: ServerKey, stored: StoredState) -> Mapping[str, object]:
     service, name = key
     return {
         "service": service,
-        **_name_fields(name, stored),
+        "server": name,
+        "is_of_machine": stored.is_of_machine,
         "node": stored.node,
         "address": str(stored.address),
         "state": stored.state.value,
@@ -82,14 +79,6 @@ def _state_row(key: ServerKey, stored: StoredState) -> Mapping[str, object]:
         "returned_at": stored.returned_at,
         "worker": stored.worker,
     }
-
-
-def _name_fields(name: str, stored: StoredState) -> Mapping[str, object]:
-    """Return the fields that name a server. The port stands apart, since 0.9.0 would refuse the whole file."""
-    member, _, port = name.partition(":")
-    if not port:
-        return {"server": member}
-    return {"server": member, "port": int(port), "is_of_machine": stored.is_of_machine}
 
 
 def _away_row(service: str, away: AwayLine) -> Mapping[str, object]:
@@ -105,7 +94,6 @@ def _away_row(service: str, away: AwayLine) -> Mapping[str, object]:
         "tags": dict(line.tags),
         "node_tag": line.node_tag,
         "state": away.state.value,
-        "state_in_haproxy": line.state.value,
         "since": round(time.time() - age_s),
     }
 
@@ -131,6 +119,7 @@ def _states_in(fields: Any) -> Mapping[ServerKey, StoredState]:  # noqa: ANN401 
     for row in fields["servers"]:
         if not NAME.fullmatch(_PORT.sub("", row["server"])):
             raise ValueError(f"{row['server']!r} is no server's name")
+        # Up to 0.13.0, the port of a range was stored apart from the name.
         name = port_name(row["server"], int(row["port"])) if "port" in row else row["server"]
         returned_at = row.get("returned_at")  # 0.9.0 has stored nothing about a return
         states[str(row["service"]), name] = StoredState(
@@ -152,7 +141,7 @@ def _away_line(row: Any) -> AwayLine:  # noqa: ANN401  any JSON value
         address=ip_address(row["address"]),
         port=int(row["port"]),
         weight=int(row["weight"]),
-        state=AdminState.MAINT,  # `state_in_haproxy` is for 0.11.0, which may have stored a drain there
+        state=AdminState.MAINT,
         tags={tag: str(value) for tag, value in row["tags"].items()},
         node_tag=str(row["node_tag"]),
     )

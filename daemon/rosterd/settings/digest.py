@@ -33,7 +33,7 @@ def settings_digest(settings: Settings) -> str:
     services = []
     for service in (*settings.services, *settings.declared):
         keys = service.model_dump(mode="json", include=OF_SERVICE, exclude=_SECRET)
-        if not service.check.https:  # a balancer before 0.8.0 lacks the key, and checks alike
+        if not service.check.https:  # so that the digest stays that of earlier releases
             del keys["check"]["https"]
         services.append(digest_of(keys))
     return digest_of(

@@ -14,7 +14,7 @@ ALL: Final = "*"
 
 def only(projects: Collection[str]) -> dict[str, bytes]:
     """Return the file that closes all other projects."""
-    if ALL in projects:  # without the key, which 0.5.0 would reject
+    if ALL in projects:  # the key would override the user's own `policy.open_projects`
         return {FILE: b"# All projects are open.\n"}
     names = json.dumps(sorted(projects))
     return {FILE: f"[policy]\nopen_projects = {names}\n# `rosterctl setup` adds to this list.\n".encode()}

@@ -49,3 +49,10 @@ def test_newer_or_damaged_file_is_reported_and_kept(tmp_path, old, new):
     with pytest.raises(ValueError, match="remove the file"):
         file.write({}, 0.0)
     assert file.path.read_text() == text
+
+
+@pytest.mark.parametrize("section", ["protected_services", "parts"])
+def test_claim_in_a_further_section_of_an_earlier_release_opens(tmp_path, section):
+    file = ClaimsFile(tmp_path)
+    file.path.write_text(VERSION_1.replace('"services":', f'"services": {{}}, "{section}":'))
+    assert file.read(0.0)["shop"].routes == ROUTES

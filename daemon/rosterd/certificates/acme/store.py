@@ -7,7 +7,6 @@
 | `certificates/NAME.pem` | a line of JSON with the format version, then certificate, chain and key  |
 | `other-cas/HOST-DIGEST` | the ledger and the replaced certificates of a CA that was used before    |
 
-The first three are all that 0.3.0 reads, and it ignores the keys that it does not know.
 An account key or a ledger that is damaged, and any file of a later format, is reported and never replaced.
 All methods block, and raise `AcmeError`.
 """

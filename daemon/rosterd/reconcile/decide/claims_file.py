@@ -1,9 +1,4 @@
-"""The claims of declared services in the state directory, so that each route keeps its owner over a restart.
-
-0.3.0 reads `services` alone. It knows no protections of members, and would go on serving the servers that HAProxy runs
-in a remembered service. So a protected service is stored beside these, where a rollback does not find it. So are the
-parts of a role, whose routes 0.4.0 would keep from their own containers.
-"""
+"""The claims of declared services in the state directory, so that each route keeps its owner over a restart."""
 
 import time
 from pathlib import Path
@@ -22,9 +17,6 @@ from rosterd_node.shared.tags import plain_name
 
 NAME: Final = "declared-services.json"
 
-_PROTECTED: Final = "protected_services"
-_PARTS: Final = "parts"
-
 
 class ClaimsFile:
     """Reads and writes the claims. Times are Unix time in the file; in memory they are monotonic, as `now` is."""
@@ -38,22 +30,12 @@ class ClaimsFile:
 
     def write(self, claims: Claims, now: float) -> None:
         """Raises what `read` does."""
-        protected = {name for role, claim in claims.items() if claim.protection for name in (role, claim.site_of)}
-        fields: dict[str, dict[str, object]] = {"services": {}}
-        for role, claim in sorted(claims.items()):
-            if claim.part_of:
-                section = _PARTS
-            elif role in protected:
-                section = _PROTECTED
-            else:
-                section = "services"
-            fields.setdefault(section, {})[role] = _row(claim, now)
-        self._stored(now).write(fields)
+        self._stored(now).write({"services": {role: _row(claim, now) for role, claim in sorted(claims.items())}})
 
     def _stored(self, now: float) -> StoredJson[Claims]:
         def claims_in(found: Any) -> Claims:  # noqa: ANN401  any JSON value
-            # The sections only hide claims from an older release. A role is in one of them.
-            rows = {**found["services"], **found.get(_PROTECTED, {}), **found.get(_PARTS, {})}
+            # Up to 0.13.0, some roles were stored in two further sections.
+            rows = {**found["services"], **found.get("protected_services", {}), **found.get("parts", {})}
             return {role: _claim(role, row, now) for role, row in rows.items()}
 
         return StoredJson(self.path, claims_in)
