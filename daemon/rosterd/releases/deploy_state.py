@@ -66,7 +66,6 @@ def answer_for(site: int, decision: Decision) -> Answer:
         exit_code=decision.exit_code,
         aftermath=deploy.aftermath,
         may_probe=decision.may_probe,
-        is_in_place=deploy.switch.is_in_place,
     )
 
 

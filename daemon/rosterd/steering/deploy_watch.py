@@ -492,7 +492,6 @@ class DeployWatch:
             verdict=replace(self.verdict, got=cost.got) if cost else self.verdict,
             held=cost.held if cost and cost.is_complete else None,
             waiting=cost.waiting if cost else 0,
-            is_in_place=self.switch.is_in_place,
         )
 
 

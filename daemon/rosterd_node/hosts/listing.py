@@ -6,9 +6,8 @@
 `roles` are those that are meant to run on the host, also if their containers have crashed; null if that is not known.
 `alone` is true for a host that knows of no other host or balancer to join.
 
-0.4.0 neither sends nor reads the other fields. `problems` are shown by `rosterd status`. `stopped` has the roles whose
-containers were stopped, and still exist. `large` has the containers with a tag that is longer than `MAX_TEXT`, for
-which 0.4.0 would refuse the whole list.
+`problems` are shown by `rosterd status`. `stopped` has the roles whose containers were stopped, and still exist.
+A host of 0.13.0 lists the containers with a long tag apart, in `large`.
 
 `retired` has the short ids of containers, of any host, that a deploy has replaced or undone and could not remove.
 
@@ -105,10 +104,8 @@ def encode(  # noqa: PLR0913  one for each field
 ) -> bytes:
     own_first = sorted(set(problems), key=lambda problem: (problem.container, problem.text))
     rows = [_problem_row(problem) for problem in own_first[:MAX_PROBLEMS]]
-    large = {name: tags for name, tags in listing.items() if any(len(value) > MAX_TEXT for value in tags.values())}
     fields = {
-        "containers": {name: tags for name, tags in listing.items() if name not in large},
-        "large": large,
+        "containers": dict(listing),
         "roles": _names(roles),
         "stopped": _names(stopped),
         "alone": is_alone,
@@ -121,11 +118,10 @@ def encode(  # noqa: PLR0913  one for each field
 
 
 def _problem_row(problem: Problem) -> dict[str, object]:
-    """Return a problem's JSON. 0.6.0 calls any `container` refused, so it gets crashes as a problem of the host."""
     text = _one_line(problem.text)
     name = _one_line(problem.container)
     if problem.crashes:
-        return {"text": text, "container": "", "crashing": name, "crashes": problem.crashes}
+        return {"text": text, "crashing": name, "crashes": problem.crashes}
     return {"text": text, "container": name}
 
 

@@ -8,9 +8,6 @@ import sys
 from rosterd_node.hosts import agent_client, config
 from rosterd_node.shared import advice
 
-EXIT_FAILED = 2
-"""`rosterctl` 0.12.0 takes 1 for an image that lacks this module."""
-
 
 def main() -> int:
     try:
@@ -18,7 +15,7 @@ def main() -> int:
         agent_client.retire(sys.argv[1:])
     except OSError as error:
         sys.stderr.write(f"{error}: see `{advice.AGENT_LOG}`\n")
-        return EXIT_FAILED
+        return 1
     return 0
 
 

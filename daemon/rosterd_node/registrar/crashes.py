@@ -118,7 +118,7 @@ def watched_among(containers: Collection[Container]) -> list[Container]:
 
 
 def crash_problem(container: Container, record: CrashRecord) -> Problem:
-    """Return the warning. Its text names the container, since a balancer of 0.6.0 shows nothing else of it."""
+    """Return the warning. Its text names the container, since the status shows that text alone."""
     text = f"{container.name} has crashed {record.crashes} times"
     if record.last.is_given_up:
         text += ", and Docker no longer restarts it"

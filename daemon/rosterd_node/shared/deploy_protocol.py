@@ -185,8 +185,6 @@ class Answer:
     aftermath: Aftermath = Aftermath()
     may_probe: bool = False
     """The containers that are starting pass the balancers' health checks."""
-    is_in_place: bool = False
-    """Only rosterctl 0.12.0 reads this, and would not have the deploy judged without it."""
 
 
 Message = Report | Renew | Cancel | Progress | Answer

@@ -284,4 +284,4 @@ class Balancer:
         sides = [watch.side_of(member) for member in members if member.is_up]
         new_up = sides.count(Side.NEW)
         verdict = Verdict(notes=Notes(worse=watch.worse))
-        return Standing(phase, True, len(sides) - new_up, new_up, verdict=verdict, is_in_place=switch.is_in_place)
+        return Standing(phase, True, len(sides) - new_up, new_up, verdict=verdict)

@@ -95,7 +95,12 @@ def test_long_labels_are_listed_where_they_cost_no_balancer_the_list():
     assert report(inventory, run_of(shop()), *(replace(large, id=str(each), name=str(each)) for each in range(150)))
     content = listing.encode(inventory.listing())
     assert listing.decode(content)["0"]["hosts"] == names
-    assert list(json.loads(content)["containers"]) == ["shop-1"]
+
+
+def test_containers_that_a_host_of_the_last_release_lists_apart_are_read():
+    small, large = {"port": "61001"}, {"port": "61002", "hosts": "a" * 600}
+    content = json.dumps({"containers": {"small": small}, "large": {"large": large}}).encode()
+    assert listing.decode(content) == {"small": small, "large": large}
 
 
 def test_renamed_container_keeps_its_member_and_its_successor_the_age_of_the_site():

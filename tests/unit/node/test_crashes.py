@@ -91,10 +91,9 @@ def test_containers_of_strangers_are_not_watched():
     assert [each.name for each in watched_among(containers)] == ["site", "db", "worker", "plain site"]
 
 
-def test_list_has_the_count_and_an_older_balancer_reads_a_problem_of_the_host():
+def test_list_has_the_count_and_a_text_that_names_the_container():
     problem = crash_problem(Container("id", "shop-app-1", {}), ended_at(10, 20, 30))
     content = listing.encode({}, problems=[problem])
     assert listing.problems_in(content) == (listing.Problem(problem.text, "shop-app-1", 3),)
     [row] = json.loads(content)["problems"]
-    assert row["container"] == ""
     assert "shop-app-1" in row["text"]

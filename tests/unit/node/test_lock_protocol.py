@@ -48,7 +48,6 @@ def test_request_has_its_released_form(request_, message):
 @pytest.mark.parametrize(
     ("line", "response"),
     [
-        ("this guard keeps a ledger", None),
         ('{"version": 7, "later": 1}', protocol.Greeting(7)),
         ("ok", protocol.Done()),
         (json.dumps({"error": "", "copies": [COPY | {"later": 1}]}), protocol.SnapshotResult("", [Copy(**COPY)])),

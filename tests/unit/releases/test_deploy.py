@@ -412,13 +412,15 @@ def test_longest_verdict_keeps_its_reason_within_a_response():
 def test_findings_have_their_released_format():
     payload = (
         b'{"phase":3,"settled":true,"up":[1,1],"slow_start_s":0,"no_fallback":"","evidence":[1,0,9,0,0,0,0,0,0,2,500,0],'
-        b'"example":"","got":[1,2,3,4,5],"notes":{"worse":"a","remedy":"b","doubt":"c","unsettled":"d","stalled":"e",'
+        b'"got":[1,2,3,4,5],"notes":{"worse":"a","remedy":"b","doubt":"c","unsettled":"d","stalled":"e",'
         b'"closed":"f","slower":"g","rescued":"h"},"pause":[null,0]}'
     )
     standing = deploy_query.answer_in(payload)
     assert standing.verdict.notes == Notes(Worse("a", "b"), "c", "d", "e", "f", "g", {Outcome.RESCUED: "h"})
     assert standing.verdict.got == {"served": 1, "rescued": 2, "refused": 3, "failed": 4, "unanswered": 5}
     assert deploy_query.answer_of(standing) == payload
+    of_last_release = payload.replace(b'"got"', b'"example":"","in_place":true,"got"')
+    assert deploy_query.answer_in(of_last_release) == standing
 
 
 def test_stored_switch_of_0_4_0_is_read():

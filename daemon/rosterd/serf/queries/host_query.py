@@ -1,7 +1,6 @@
 """The Serf query by which a command learns which service an operator means: by its name, or by a host name.
 
-The payload is what the operator typed. The response has the names of services, separated by commas. Balancers before
-0.4.0 do not respond.
+The payload is what the operator typed. The response has the names of services, separated by commas.
 """
 
 from collections.abc import Iterable, Mapping
