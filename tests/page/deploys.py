@@ -36,6 +36,11 @@ class Log(list[Json]):
             self._server(trace, f"app/{node}-c0ffee", f"weight {weight}", f"set server {{}} weight {weight}")
         return self.add("operator.acted", user="rosterd", act=f"{state} {' '.join(nodes)}")
 
+    def change_role(self, node, old, new, effect):
+        trace = self._member("updated", node, f"tag role {old} to {new}")
+        self._server(trace, f"app/{node}-c0ffee", effect, "{}")
+        return self
+
     def leave(self, nodes: Sequence[str], service: str = "app") -> Self:
         for node in nodes:
             trace = self._member("leaving", node, "10.0.0.1 port 80")

@@ -7,6 +7,7 @@ from typing import NamedTuple
 import pytest
 
 from rosterd.cli.cluster import invoking_user
+from rosterd.members.table import BALANCER_ROLE
 from rosterd_node import state_handler
 from testbed.balancer import Balancer, WebNode
 from testbed.loopback import RPC_PORT
@@ -167,3 +168,11 @@ def test_stopped_balancer_is_named_and_catches_up_and_a_new_one_asks_first(pair,
         assert new.until(lambda: new.running_server(web.name), "its server").weight == 0
         assert not new.daemon.events("member.updated"), "it had the node without the entry"
         run(new, "ready", "web1")
+
+
+def test_drain_of_a_stock_agent_names_the_missing_role_of_the_balancer(tmp_path):
+    with Balancer(tmp_path) as site:
+        site.start()
+        site.wait_served(site.add_web(name="web1"), site.add_web())
+        site.agent.set_tags(role="other")
+        assert f"role={BALANCER_ROLE}" in run(site, "drain", "web1", *SOON, code=10)

@@ -31,7 +31,7 @@ _ACTS: Final = frozenset({"drain", "maint", "ready"})
 
 @dataclass(slots=True)
 class Series:
-    """`steps` are its events, oldest first. `moves` has the members that joined, left, were drained and returned."""
+    """`steps` are its events, oldest first. `moves` has the members by what they did, such as `joined`."""
 
     services: str
     steps: list[Json] = field(default_factory=list)
@@ -48,7 +48,10 @@ class Series:
             counts = {"joined and left again": len(joined)}
         elif len(joined) == len(left) and joined.isdisjoint(left):
             counts = {"replaced": len(joined)}
-        counts |= {"back in service": len(returned - left), "drained": len(self.members("drained") - left)}
+        recast = self.members("changed role") - left
+        gone = left | recast
+        counts |= {"back in service": len(returned - gone), "drained": len(self.members("drained") - gone)}
+        counts |= {"changed role": len(recast)}
         (verb, number), *others = (each for each in counts.items() if each[1])
         rest = "".join(f", {number} {verb}" for verb, number in others)
         return f"{self.services}: {counted(number, 'server')} {verb}{rest}"
@@ -104,7 +107,7 @@ def _move(event: Json) -> str:
     if "member" not in event:
         return ""
     if event.get("event") == "member.updated" and "tag role " in str(event.get("detail")):
-        return "left"
+        return "changed role"
     if event.get("event") == "member.updated" and (tag := _STATE_TAG.search(str(event.get("detail")))):
         return "drained" if tag[1] in {"drain", "maint"} else "returned"
     return _MOVES.get(str(event.get("event")), "")

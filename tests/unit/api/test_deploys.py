@@ -56,8 +56,16 @@ def test_deploy_keeps_its_key_while_it_goes_on() -> None:
             Log().join(NEW).join(["api-2"], "api").leave(OLD).leave(["api-1"], "api"),
             ["api: 1 server replaced", "app: 3 servers replaced"],
         ),
+        (
+            Log().set_state("drain", OLD[:1]).change_role("app-1", "app", "worker", "removed"),
+            ["app: 1 server changed role"],
+        ),
+        (
+            Log().join(NEW).change_role("app-1", "spare", "app", "added at 10.0.0.1 port 80"),
+            ["app: 3 servers joined, 1 changed role"],
+        ),
     ],
-    ids=["rolled back", "one", "twice", "after the start", "in place", "far apart", "two services"],
+    ids=["rolled back", "one", "twice", "after the start", "in place", "far apart", "two services", "out", "in"],
 )
 def test_line_says_what_became_of_the_servers(log: Log, expected: Sequence[str]) -> None:
     assert texts(log) == expected
