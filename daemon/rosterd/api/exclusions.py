@@ -1,5 +1,6 @@
 """The lists of `/v1/status` that say which members and servers do not serve, and why."""
 
+from collections.abc import Callable, Container
 from itertools import islice
 
 from rosterd.api import schema
@@ -103,23 +104,19 @@ def stray_states_answer(overview: Overview) -> list[schema.StrayState]:
     ]
 
 
-def unmatched_answer(overview: Overview) -> schema.Unmatched:
-    """Return the members that are alive and match no service, without the balancers."""
+def unmatched_answer(
+    overview: Overview, is_wanted: Callable[[schema.UnmatchedMember], bool] = lambda _: True
+) -> schema.Unmatched:
+    """Count the members that are alive and match no service, without the balancers, and list the first wanted ones."""
     report = overview.report
     names = overview.members.get((ALL, UNMATCHED), ())
     asked = {"role"} if report.claims is not None else set()
     asked |= {tag for service in report.services for tag in service.match}
-    first = (report.table.entries[name].subject for name in names[:MAX_NAMES])
-    return {
-        "total": len(names),
-        "members": [
-            {
-                "name": member.name,
-                "node": member.node,
-                "address": str(member.address),
-                "tags": {tag: value for tag, value in member.tags.items() if tag in asked},
-            }
-            for member in first
-            if isinstance(member, Member)
-        ],
-    }
+    subjects = (report.table.entries[name].subject for name in names)
+    rows = (_unmatched_row(member, asked) for member in subjects if isinstance(member, Member))
+    return {"total": len(names), "members": list(islice(filter(is_wanted, rows), MAX_NAMES))}
+
+
+def _unmatched_row(member: Member, asked: Container[str]) -> schema.UnmatchedMember:
+    tags = {tag: value for tag, value in member.tags.items() if tag in asked}
+    return {"name": member.name, "node": member.node, "address": str(member.address), "tags": tags}
