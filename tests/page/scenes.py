@@ -1,9 +1,13 @@
 """Statuses and events for the stage, in the daemon's own format."""
 
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
+from rosterd.api import schema
+from rosterd.api.status import STATES
+from rosterd.api.wording import state_of
 from testbed.reports import TRAFFIC, at_work
 from tests.support.answers import facts_answer
 
@@ -21,9 +25,12 @@ def server(name: str, **fields: object) -> Json:
         "address": "10.0.0.1",
         "port": 3000,
         "weight": 100,
+        "running_weight": None,
+        "weight_reason": "",
         "state": "ready",
         "up": True,
         "kept": "",
+        "kept_for_s": None,
         "manual_state": None,
         "out_by_agent": None,
         "out_by_tracked": None,
@@ -33,9 +40,20 @@ def server(name: str, **fields: object) -> Json:
         "rate_per_s": 40,
         "errors": 0,
         "check": "L7OK",
+        "down_reason": "",
         "health_age_s": 65,
         **fields,
     }
+
+
+def static_server(name: str, **fields: object) -> Json:
+    """Return the row of a static server that is up, with these changed fields."""
+    shared = {key: value for key, value in server(name).items() if key in schema.TemplateServer.__annotations__}
+    return {**shared, "takes_over": False, **fields}
+
+
+def states_of(servers: Iterable[Json]) -> Json:
+    return dict.fromkeys(STATES, 0) | Counter(state_of(row)[0] for row in servers)
 
 
 def service(name: str, *servers: Json, **fields: object) -> Json:
@@ -44,11 +62,35 @@ def service(name: str, *servers: Json, **fields: object) -> Json:
     routing = {
         "bind": ":80",
         "hosts": [f"{name}.example.org"],
+        "paths": [],
+        "urls": [],
+        "strip_path": False,
+        "canary_of": None,
+        "canary_percent": None,
         "is_default": False,
         "match": {"role": name},
+        "port": 3000,
         "balance": "roundrobin",
+        "mode": "http",
+        "by_template": False,
     }
-    return {"name": name, "routing": routing, "servers": list(servers), "leaving": [], **figures, **fields}
+    return {
+        "name": name,
+        "source": "settings",
+        "routing": routing,
+        "min_servers": 1,
+        "check_interval_s": 2.0,
+        "check_interval_factor": 1,
+        "states": states_of(servers),
+        "servers": list(servers),
+        **{key: [] for key in ("images", "releases", "ejected", "leaving", "template_servers")},
+        **dict.fromkeys(("removed", "overloaded", "idle", "maintenance"), False),
+        **dict.fromkeys(("checks_ignored", "waiting"), 0),
+        **dict.fromkeys(("forgotten_in_s", "serving", "rollback", "canary", "expected_up", "sticky")),
+        **dict.fromkeys(("server_maxconn", "missing_auth_server", "degraded", "zone")),
+        **figures,
+        **fields,
+    }
 
 
 def balancers() -> Json:
@@ -59,12 +101,13 @@ def balancers() -> Json:
         {"servers_digest": "b7e4", "answers": True, **state},
         {"servers_digest": None, "answers": False, **dict.fromkeys(state)},
     ]
+    unknown = dict.fromkeys(("rules_digest", "settings_digest", "acme_thumbprint", "applied"))
     text = "lb-2 differs from lb-1 in the servers of web, for 12 s"
     return {
         "agree": False,
         "differences": [{"balancers": ["lb-2"], "text": text, "for_s": 12.0}],
         "balancers": [
-            {"name": f"lb-{number}", "address": f"10.0.1.{number}", "is_self": number == 1, **row}
+            {"name": f"lb-{number}", "address": f"10.0.1.{number}", "is_self": number == 1, **unknown, **row}
             for number, row in enumerate(rows, 1)
         ],
     }
@@ -91,14 +134,17 @@ def troubled() -> Json:
     )
     status = facts_answer(report, TRAFFIC)
     manual = server("web-9", state="drain", manual_state="drain", address="2001:db8::1")
-    nodes: dict[str, Any] = {
-        **{name: value for name, value in status["services"][0].items() if name != "states"},  # a server is added
+    servers = [*status["services"][0]["servers"], manual]
+    nodes = {
+        **status["services"][0],
+        "states": states_of(servers),
+        "servers": servers,
         "leaving": [{"name": "web-0", "leaving_for_s": 3.5, "sessions": 2, "finishing": False}],
     }
     return {
         **status,
         "guard": "more than half of nodes failed at once",
-        "services": [{**nodes, "servers": [*nodes["servers"], manual]}],
+        "services": [nodes],
     }
 
 

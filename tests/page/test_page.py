@@ -190,7 +190,7 @@ class TestContent:
     def test_missing_node_is_named_found_and_linked(self, chromium: Browser, stage: Stage) -> None:
         """It has no server any more."""
         row = {"node": "web3", "address": "10.0.0.3", "since": "2026-11-25T15:59:00Z", "refuses": False}
-        stage.status = {**quiet(), "missing_nodes": [{**row, "warning": True}]}
+        stage.status = {**quiet(), "missing_nodes": [{**row, "warning": True, "serves": False}]}
         stage.history = [event(1, "missing_node.noted", level="warning", **row)]
         for words in ("web3", "10.0.0.3", "missing"):
             chromium.look(f"{stage.url}?find={words}", Look(javascript=False))
@@ -218,7 +218,7 @@ class TestHostileText:
         """This holds in each place for names, tags and reasons, also after an update."""
         stage.status = {
             **quiet(service(HOSTILE, server(HOSTILE))),
-            "quarantined": [{"name": HOSTILE, "reason": HOSTILE}],
+            "quarantined": [{"name": HOSTILE, "address": None, "reason": HOSTILE}],
             "guard": HOSTILE,
         }
         stage.history = [changed(1, HOSTILE, HOSTILE)]
@@ -455,7 +455,7 @@ class TestAccessibility:
         stage.status = {
             **troubled(),
             "services": [service(long_name, server(long_name, check="L4CON", up=False), server("2", queue=99999))],
-            "quarantined": [{"name": long_name, "reason": long_name}],
+            "quarantined": [{"name": long_name, "address": None, "reason": long_name}],
         }
         stage.history = [changed(1, long_name, "ab12.5"), joined(2, long_name, "ab12.5")]
         stage.traffic = busy_hour(time.monotonic(), long_name)

@@ -3,12 +3,12 @@
 from functools import cache
 from typing import NamedTuple
 
-from tests.page.scenes import Json, quiet, server, service
+from tests.page.scenes import Json, quiet, server, service, static_server
 from tests.support.answers import judged
 
 DAY_S = 86400
 UP, DOWN = server("up-1"), server("down-1", up=False, check="L4CON", down_reason="connection refused")
-STATIC = {key: value for key, value in server("sorry").items() if key not in ("kept", "manual_state")}
+STATIC = static_server("sorry")
 
 
 def site(name: str, *servers: Json, canary_of: str | None = None, **fields: object) -> Json:
@@ -34,13 +34,13 @@ def backend(serving: int, *failed: str) -> Json:
 def acme(state: str, **fields: object) -> Json:
     row = {"name": f"{state}.test", "state": state, "reason": "", "expires_at": None, "next_attempt_at": None}
     row |= {"remedy": "", "budget": "", "services": []}
-    known = {"directory": "https://ca.test", "error": "", "states": {}, "served": 0}
+    known = {"directory": "https://ca.test", "error": "", "states": {}, "served": 0, "clock_offset_s": 0}
     return {"acme": {**known, "names": [row], **fields}}
 
 
 def missing(node: str, *, warning: bool) -> Json:
     row = {"node": node, "address": "10.0.0.9", "since": "2027-01-01T00:00:00Z", "refuses": not warning}
-    return {"missing_nodes": [{**row, "warning": warning}]}
+    return {"missing_nodes": [{**row, "warning": warning, "serves": False}]}
 
 
 def silent(*nodes: str, guard: str = "") -> Json:
@@ -118,14 +118,20 @@ SCENES: dict[str, Json] = {
     "rolled back": site("gamma", UP, canary_of="nodes", rollback=ROLLBACK),
     "ejected": site("eject", UP, ejected=[{"server": "up-1", "error_ratio": 0.3, "for_s": 9.0}]),
     "spillover": site("far", UP, zone={"name": "a", "serving_ratio": 0.5, "spilled_ratio": 0.3, "priorities": []}),
-    "unfinished": {"deploys": [{"name": "shop/app", "phase": "kept", "abandoned": True}]},
+    "unfinished": {"deploys": [{"name": "shop/app", "services": [], "phase": "kept", "abandoned": True}]},
     "down": site("web", UP, DOWN),
     "many down": site("big", UP, *({**DOWN, "name": f"down-{number}"} for number in range(5))),
     "kept": site("held", server("held-1", kept="failed", kept_for_s=30.0)),
     "manual": site("manual", UP, server("set-1", state="drain", manual_state="drain")),
-    "displaced": {"displaced": [{"service": "nodes", "server": "a", "by": "b"}]},
+    "displaced": {
+        "displaced": [{"service": "nodes", "server": "a", "by": "b", "reason": "b has the same address and port"}]
+    },
     "not admitted": {"declaration_errors": [{"service": "a", "members": ["e"], "reason": "env", "not_admitted": True}]},
-    "declaration": {"declaration_errors": [{"service": "blog", "members": ["c", "d"], "reason": "host is taken"}]},
+    "declaration": {
+        "declaration_errors": [
+            {"service": "blog", "members": ["c", "d"], "reason": "host is taken", "not_admitted": False}
+        ]
+    },
     "unused tag": {"unused_tags": [{"tag": "prot", "members": ["e"], "members_total": 1, "reason": "prot is unused"}]},
     "barred": {"barred": [{"service": "nodes", "server": "f", "reason": "on loopback"}]},
     "full": {"full": [{"service": "nodes", "max_servers": 2, "left_out": 4}]},

@@ -122,12 +122,12 @@ def render(
     problems = [each for each in status["problems"] if _is_shown(each, status)]
     urgent = [each for each in problems if each["urgent"]]
     services, more_services = _listed(status, search)
-    marks = acme_wording.marks(status.get("acme"))
+    marks = acme_wording.marks(status["acme"])
     headline = ", ".join(dict.fromkeys(each["kind"] for each in urgent)) or status["health"]["text"]
     return _template("page.html").render(
         status=status,
         headline=headline,
-        balancer_name=f"rosterd {status['agent'].get('address') or ''}".strip(),
+        balancer_name=f"rosterd {status['agent']['address'] or ''}".strip(),
         icon=_ICONS[severity_of(status)],
         verdicts=(status["health"], status["sync"]),
         subjects={each["subject"] for each in problems},
@@ -138,7 +138,7 @@ def render(
         services=[_marked(each, marks) for each in services],
         service_states=Counter(_state(each, marks) for each in wording.worst_first(status["services"])),
         more_services=more_services,
-        missing=list(filter(search.finds_missing, status.get("missing_nodes", ()))),
+        missing=list(filter(search.finds_missing, status["missing_nodes"])),
         unmatched=list(filter(search.finds_unmatched, status["unmatched"]["members"])),
         declared=sum(map(wording.is_declared, status["services"])),
         servers=sum(states_in(service).total() for service in status["services"]),
@@ -161,7 +161,7 @@ def _is_shown(problem: schema.Problem, status: schema.Status) -> bool:
     """
     if problem["kind"] != NOT_SERVING.word:
         return problem["listed"]
-    serves = any(each["name"] == problem["subject"] and each.get("serving") for each in status["services"])
+    serves = any(each["name"] == problem["subject"] and each["serving"] for each in status["services"])
     return problem["severity"] == NOT_SERVING.severity.word or not serves
 
 

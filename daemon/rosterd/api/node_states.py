@@ -63,7 +63,7 @@ def last_servers(
 def _has_static_successor(service: schema.Service, taken: Collection[str]) -> bool:
     """Return whether a static server at another endpoint takes the requests of these servers."""
     endpoints = {(row["address"], row["port"]) for row in service["servers"] if row["name"] in taken}
-    static = (row for row in service.get("template_servers", ()) if row.get("takes_over"))
+    static = (row for row in service["template_servers"] if row["takes_over"])
     return any((row["address"], row["port"]) not in endpoints for row in static)
 
 
@@ -109,15 +109,15 @@ def _without(
     left = dict[str, int]()
     for service in status["services"]:
         name = service["name"]
-        ejected = {row["server"] for row in service.get("ejected", ())}
+        ejected = {row["server"] for row in service["ejected"]}
         wanted = [row for row in service["servers"] if row["state"] == "ready" and row["weight"] > 0]
-        serving = {row["name"] for row in wanted if row["up"] and not row.get("out_by_agent")}
+        serving = {row["name"] for row in wanted if row["up"] and not row["out_by_agent"]}
         good = (serving - ejected) | {row["name"] for row in wanted if (name, member_of(row["name"])) in restored}
         taken[name] = {server for server in serving if (name, member_of(server)) in chosen}
         left[name] = len(good - taken[name])
     for service in (each for each in status["services"] if taken[each["name"]]):
         name = service["name"]
-        canary = service.get("canary")
+        canary = service["canary"]
         of_canary = left.get(canary["name"], 0) if canary else 0
         yield service, taken[name], left[name] + of_canary, left.get(canary_of(service), 0)
 

@@ -1,7 +1,7 @@
 """Services, servers and balancers as text, for the page, `rosterd status` and `rosterd top`.
 
-The input is the JSON of `/v1/status`, possibly from a daemon of another version, so newer fields are optional. The
-results are plain text; the caller escapes them.
+The input is the JSON of `/v1/status`, possibly from a daemon of the last release, so only fields that are newer than
+that are optional. The results are plain text; the caller escapes them.
 """
 
 from collections import Counter
@@ -88,8 +88,8 @@ def _tags(tags: Mapping[str, str]) -> str:
 def state_of(row: ServerRow) -> tuple[str, Mood]:
     """Return the state of a server."""
     member = as_member(row)
-    out = member.get("out_by_agent") or member.get("out_by_tracked") if member else None
-    return shown_state(row["state"], out or row.get("out_by_check"), is_up=row["up"])
+    out = member["out_by_agent"] or member["out_by_tracked"] if member else None
+    return shown_state(row["state"], out or row["out_by_check"], is_up=row["up"])
 
 
 def shown_state(wanted: str, out: str | None, *, is_up: bool | None) -> tuple[str, Mood]:
@@ -106,7 +106,7 @@ def as_member(row: ServerRow) -> schema.Server | None:
 
 def is_on_standby(row: ServerRow) -> bool:
     """True for a server that a deploy keeps out of the traffic. It may be starting, or have no checks meanwhile."""
-    return bool(row["state"] == "ready" and row.get("weight_reason") == "deploy")
+    return row["state"] == "ready" and row.get("weight_reason") == "deploy"  # a static server has no reason
 
 
 _PHASES = {
@@ -122,7 +122,7 @@ _PHASES = {
 
 def deploy_lines(status: schema.Facts) -> Iterator[str]:
     """Yield a line for each running deploy."""
-    for row in (row for row in status.get("deploys", ()) if not row["abandoned"]):
+    for row in (row for row in status["deploys"] if not row["abandoned"]):
         line = f"{row['name']}: {_PHASES.get(row['phase'], row['phase'])}"
         if row["phase"] not in ("starting", "ready"):
             line += f"; {row['failed']} of {counted(row['requests'], 'request')} failed"
@@ -132,8 +132,8 @@ def deploy_lines(status: schema.Facts) -> Iterator[str]:
 
 
 def why_down(row: ServerRow) -> str:
-    result = row.get("check") or ""
-    reason = row.get("down_reason") or ""
+    result = row["check"] or ""
+    reason = row["down_reason"]
     if result.endswith("OK") and not reason.startswith(
         ("health check overdue", "probably overloaded", "its `rise`", "its check is off")
     ):
@@ -142,7 +142,7 @@ def why_down(row: ServerRow) -> str:
 
 
 def static_servers(service: schema.Service) -> Sequence[schema.TemplateServer]:
-    return service.get("template_servers", ())
+    return service["template_servers"]
 
 
 def servers_of(service: schema.Service) -> list[ServerRow]:
@@ -152,21 +152,20 @@ def servers_of(service: schema.Service) -> list[ServerRow]:
 
 def states_in(service: schema.Service) -> Counter[str]:
     """Count a service's servers by state, including static ones and those that the response does not list."""
-    counts = cast("Mapping[str, int] | None", service.get("states"))
-    states = Counter(counts or (state_of(row)[0] for row in service["servers"]))
+    states = Counter(cast("Mapping[str, int]", service["states"]))
     states.update(state_of(row)[0] for row in static_servers(service))
     return states
 
 
 def surplus_up(service: schema.Service) -> int:
     """Return how many more servers are up than `expected_up`; negative if fewer are, and 0 without that key."""
-    expected = service.get("expected_up")
+    expected = service["expected_up"]
     return states_in(service)["up"] - expected if expected else 0
 
 
 def expects_down(service: schema.Service) -> bool:
     """True if the servers that are down should be, as a database's replicas: `expected_up` others are up."""
-    return bool(service.get("expected_up")) and surplus_up(service) >= 0
+    return bool(service["expected_up"]) and surplus_up(service) >= 0
 
 
 def failed_in(service: schema.Service) -> int:
@@ -177,24 +176,24 @@ def failed_in(service: schema.Service) -> int:
 
 
 def is_declared(service: schema.Service) -> bool:
-    return service.get("source") == "declared"
+    return service["source"] == "declared"
 
 
 def canary_of(service: schema.Service) -> str:
     """Return the service that takes this one's requests while it has no healthy server; empty for no canary."""
-    routing = service.get("routing")
-    return (routing.get("canary_of") or "") if routing else ""
+    routing = service["routing"]
+    return (routing["canary_of"] or "") if routing else ""
 
 
 def canary_serving(service: schema.Service) -> int:
     """Return the number of the servers of its canary that take requests."""
-    canary = service.get("canary")
+    canary = service["canary"]
     return canary["serving"] if canary else 0
 
 
 def is_switched(service: schema.Service) -> bool:
     """True if its canary takes all requests by the settings, so that the service needs no server."""
-    canary = service.get("canary")
+    canary = service["canary"]
     return canary is not None and canary["serving"] > 0 and canary["percent"] == 100
 
 
@@ -204,27 +203,27 @@ def has_only_canary_up(service: schema.Service) -> bool:
 
 
 def is_removed(service: schema.Service) -> bool:
-    return bool(service.get("removed")) and not is_idle(service)
+    return service["removed"] and not is_idle(service)
 
 
 def is_idle(service: schema.Service) -> bool:
     """True if the service has no members, and `may_be_empty` allows that."""
-    return bool(service.get("idle"))
+    return service["idle"]
 
 
 def is_down(service: schema.Service) -> bool:
     """True if the service's requests fail because no server takes them, although one should."""
     if canary_of(service) or canary_serving(service) or is_removed(service) or is_idle(service):
         return False
-    if service.get("serving") is not None:
-        return bool(service["serving"] == 0)
+    if service["serving"] is not None:
+        return service["serving"] == 0
     states = states_in(service)
     return not (has_serving_leaver(service) or states["up"] or states[UNKNOWN_STATE])
 
 
 def has_serving_leaver(service: schema.Service) -> bool:
     """True if a server that is being removed may still get requests."""
-    return any(not row.get("finishing") for row in service["leaving"])
+    return any(not row["finishing"] for row in service["leaving"])
 
 
 def _leaving_state(row: AnyRow) -> str:
@@ -232,7 +231,7 @@ def _leaving_state(row: AnyRow) -> str:
 
 
 def has_too_few(service: schema.Service) -> bool:
-    serving = service.get("serving")
+    serving = service["serving"]
     if serving is None or canary_of(service) or is_removed(service) or is_idle(service):
         return False
     return serving + canary_serving(service) < service["min_servers"]
@@ -241,7 +240,7 @@ def has_too_few(service: schema.Service) -> bool:
 def has_only_static_up(service: schema.Service) -> bool:
     """True if static servers, such as a maintenance page, serve in place of the members that the service matches."""
     up = sum(state_of(row)[1] is Mood.GOOD for row in static_servers(service))
-    routing = service.get("routing")
+    routing = service["routing"]
     has_match = routing is None or routing["match"] != {}
     return 0 < up == states_in(service)["up"] and has_match and not (is_switched(service) or is_idle(service))
 
@@ -251,14 +250,14 @@ def service_state(service: schema.Service) -> tuple[str, Mood]:
     for applies, state, mood in (
         (is_down(service), "down", Mood.BAD),
         (is_removed(service), "removed", Mood.WARN),
-        (service.get("maintenance"), "maintenance", Mood.WARN),
-        (service.get("missing_auth_server"), "no auth server", Mood.BAD),
-        (service.get("rollback"), "rolled back", Mood.WARN),
+        (service["maintenance"], "maintenance", Mood.WARN),
+        (service["missing_auth_server"], "no auth server", Mood.BAD),
+        (service["rollback"], "rolled back", Mood.WARN),
         (is_idle(service) and not failed_in(service), "idle", Mood.OUT),
     ):
         if applies:
             return state, mood
-    limited = any(map(service.get, ("degraded", "ejected", "checks_ignored"))) or has_too_few(service)
+    limited = service["degraded"] or service["ejected"] or service["checks_ignored"] or has_too_few(service)
     if (
         failed_in(service)
         or surplus_up(service)
@@ -346,7 +345,7 @@ class Search:
 
     def finds_service(self, service: schema.Service) -> bool:
         name = _searched(service)
-        found = (self.finds(row, name, has_cookies=service.get("sticky") == "cookie") for row in _all_rows(service))
+        found = (self.finds(row, name, has_cookies=service["sticky"] == "cookie") for row in _all_rows(service))
         return all(word in name.lower() for word in self.words) or any(found)
 
 
@@ -361,8 +360,8 @@ def _all_rows(service: schema.Service) -> list[AnyRow]:
 
 def _searched(service: schema.Service) -> str:
     """Return the words by which a search finds a service, and with it all its servers."""
-    routing = service.get("routing")
-    routes = [*routing["hosts"], *routing.get("paths", ())] if routing else []
+    routing = service["routing"]
+    routes = [*routing["hosts"], *routing["paths"]] if routing else []
     source = ["declared"] if is_declared(service) else []
     return " ".join([service["name"], *routes, *source])
 
@@ -371,14 +370,14 @@ def service_lines(
     service: schema.Service, max_servers: int, hidden: Container[Mood] = (), search: Search = EVERYTHING
 ) -> ServiceLines:
     """Return a service with at most `max_servers` servers, worst first. Those of a `hidden` mood are only counted."""
-    ejected = {row["server"] for row in service.get("ejected", ())}
+    ejected = {row["server"] for row in service["ejected"]}
     rows = servers_of(service)
 
     def mood_of(row: AnyRow) -> Mood:
         return Mood.OUT if "leaving_for_s" in row else Mood.WARN if row["name"] in ejected else state_of(row)[1]
 
     words = _searched(service)
-    has_cookies = service.get("sticky") == "cookie"
+    has_cookies = service["sticky"] == "cookie"
     candidates = (row for row in _all_rows(service) if search.finds(row, words, has_cookies=has_cookies))
     found = sorted((row for row in candidates if mood_of(row) not in hidden), key=lambda row: _RANKS[mood_of(row)])
     states = states_in(service)
@@ -389,18 +388,18 @@ def service_lines(
     if expects_down(service):
         lines = tuple(replace(line, mood=Mood.OUT) if line.mood is Mood.BAD else line for line in lines)
     total = len(found) if search.words else states.total() + len(service["leaving"])
-    routing = service.get("routing")
+    routing = service["routing"]
     return ServiceLines(
         service["name"],
         *service_state(service),
         up=f"{states['up']}/{states.total()}",
         route=_route(routing) if routing else UNKNOWN,
-        rate=_figure(service.get("rate_per_s")),
+        rate=_figure(service["rate_per_s"]),
         active=_active(service),
-        errors=_figure(service.get("errors")),
+        errors=_figure(service["errors"]),
         notes=(*_service_notes(service), *_versions(service)),
         setup=_setup(routing) if routing else "",
-        is_tcp=routing is not None and (routing.get("mode") == "tcp" or _route(routing) == routing["bind"]),
+        is_tcp=routing is not None and (routing["mode"] == "tcp" or _route(routing) == routing["bind"]),
         is_declared=is_declared(service),
         servers=lines,
         found=len(found),
@@ -416,11 +415,11 @@ def no_services(status: schema.Facts) -> str:
 
 def _route(routing: schema.Routing) -> str:
     """Return which requests reach a service; a TCP service has only its address."""
-    if routing.get("by_template"):
+    if routing["by_template"]:
         return "by the template"
-    if routing.get("canary_of"):
-        return f"{routing.get('canary_percent') or 0:g}% of {routing['canary_of']}"
-    routes = [host + path for host in routing["hosts"] or [""] for path in routing.get("paths") or [""]]
+    if routing["canary_of"]:
+        return f"{routing['canary_percent'] or 0:g}% of {routing['canary_of']}"
+    routes = [host + path for host in routing["hosts"] or [""] for path in routing["paths"] or [""]]
     named = ", ".join(filter(None, routes))
     if routing["is_default"]:
         return f"{named}, default" if named else "default route"
@@ -429,36 +428,36 @@ def _route(routing: schema.Routing) -> str:
 
 def _setup(routing: schema.Routing) -> str:
     source = f"members with {_tags(routing['match'])}" if routing["match"] else "static"
-    if routing.get("by_template"):
+    if routing["by_template"]:
         return f"The template leads clients to it. Servers: {source}."
-    stripped = " The path prefix is stripped." if routing.get("strip_path") else ""
+    stripped = " The path prefix is stripped." if routing["strip_path"] else ""
     return f"Listens on {routing['bind']}.{stripped} Servers: {source}. Algorithm: {routing['balance']}."
 
 
 def _versions(service: schema.Service) -> Iterator[str]:
-    for word, values in ("release", service.get("releases")), ("image", service.get("images")):
+    for word, values in ("release", service["releases"]), ("image", service["images"]):
         if values:
             yield f"{word} {' and '.join(values)}"
 
 
 def _service_notes(service: schema.Service) -> Iterator[str]:
-    if service.get("maintenance"):
+    if service["maintenance"]:
         yield "in maintenance: every request gets 503"
-    if degraded := service.get("degraded"):
+    if degraded := service["degraded"]:
         yield f"{degraded['error_ratio']:.0%} of the last {degraded['requests']:,} requests got a 5xx response"
     if has_too_few(service) and not is_down(service):
         yield f"below min_servers = {service['min_servers']}"
-    if expected := service.get("expected_up"):
+    if expected := service["expected_up"]:
         yield f"{expected} expected up"
-    if (canary := service.get("canary")) and (is_switched(service) or has_only_canary_up(service)):
+    if (canary := service["canary"]) and (is_switched(service) or has_only_canary_up(service)):
         yield f"{canary['name']} takes all requests"
-    if (left_s := service.get("forgotten_in_s")) is not None:
+    if (left_s := service["forgotten_in_s"]) is not None:
         yield f"forgotten in {duration(left_s)}"
-    if service.get("waiting"):
+    if service["waiting"]:
         yield f"{counted(service['waiting'], 'request')} waiting for a server"
-    if service.get("check_interval_factor", 1) > 1:
+    if service["check_interval_factor"] > 1:
         yield f"checked every {duration(service['check_interval_s'])}"
-    if zone := service.get("zone"):
+    if zone := service["zone"]:
         others = [" and ".join(each or "no zone" for each in zones) for zones in zone["priorities"]]
         yield ", then ".join([f"prefers {zone['name']}", *(others if len(others) > 1 else ())])
 
@@ -480,7 +479,7 @@ def _server_line(row: AnyRow, up: Sequence[ServerRow], *, is_static: bool) -> Se
     address = row["address"] or UNKNOWN
     member = as_member(row)
     notes = [*_member_notes(member, state)] if member else []
-    if row.get("out_by_check"):
+    if row["out_by_check"]:
         notes.append("drained by its check")
     if state == "down":
         notes.append(why_down(row))
@@ -491,10 +490,10 @@ def _server_line(row: AnyRow, up: Sequence[ServerRow], *, is_static: bool) -> Se
         mood=mood,
         note=", ".join([*notes, *(["static"] if is_static else [])]),
         weight=str(_weight(row)),
-        since=duration(member.get("health_age_s") if member and state in ("up", "down") else None),
+        since=duration(member["health_age_s"] if member and state in ("up", "down") else None),
         active=_active(row),
-        rate=_figure(row.get("rate_per_s")),
-        errors=_figure(row.get("errors")),
+        rate=_figure(row["rate_per_s"]),
+        errors=_figure(row["errors"]),
         is_member=not is_static,
     )
     # A static server may be a backup, whose weight says nothing about its share.
@@ -502,31 +501,31 @@ def _server_line(row: AnyRow, up: Sequence[ServerRow], *, is_static: bool) -> Se
     if len(members) < 2 or row not in members:
         return line
     weight = sum(map(_weight, members))
-    rate = sum(each.get("rate_per_s") or 0 for each in members)
-    return replace(line, weight_share=_share(_weight(row), weight), rate_share=_share(row.get("rate_per_s") or 0, rate))
+    rate = sum(each["rate_per_s"] or 0 for each in members)
+    return replace(line, weight_share=_share(_weight(row), weight), rate_share=_share(row["rate_per_s"] or 0, rate))
 
 
 def _member_notes(row: schema.Server, state: str) -> Iterator[str]:
-    if row.get("kept"):
-        left = row.get("kept_for_s")
+    if row["kept"]:
+        left = row["kept_for_s"]
         yield f"kept: {row['kept']}{'' if left is None else f' ({duration(left)} left)'}"
-    if row.get("manual_state"):
+    if row["manual_state"]:
         yield "set manually"
-    if row.get("out_by_agent"):
+    if row["out_by_agent"]:
         yield "set by its agent check"
-    if row.get("out_by_tracked"):
+    if row["out_by_tracked"]:
         yield "follows a tracked server"
-    if (reason := row.get("weight_reason")) and reason != state:
+    if (reason := row["weight_reason"]) and reason != state:
         yield reason.replace("_", " ")
 
 
 def _active(row: schema.Traffic) -> str:
     """Return the requests in progress, and behind a plus sign the queued ones."""
-    return f"{_figure(row.get('sessions'))}{f' +{queue}' if (queue := row.get('queue')) else ''}"
+    return f"{_figure(row['sessions'])}{f' +{queue}' if (queue := row['queue']) else ''}"
 
 
 def _weight(row: ServerRow) -> int:
-    weight = row.get("running_weight") if "kept" in row else None
+    weight = row["running_weight"] if "kept" in row else None
     return row["weight"] if weight is None else weight
 
 
@@ -573,13 +572,13 @@ def details_of(status: schema.Facts) -> Iterator[tuple[str, str]]:
     proxy = status["haproxy"]
     last = status["last_reload"]
     yield "HAProxy", _connection(proxy, f"version {proxy['version']}, pid {proxy['pid']}")
-    yield from (("Old worker", _old_worker(worker)) for worker in proxy.get("old_workers") or ())
+    yield from (("Old worker", _old_worker(worker)) for worker in proxy["old_workers"] or ())
     yield "Reloads", f"{status['reloads']} done, {status['reloads_failed']} failed{_last_attempt(last)}"
     yield "Config", _configuration(status)
-    yield from (("List", _run_time_entries(row)) for row in status.get("run_time_entries", ()))
+    yield from (("List", _run_time_entries(row)) for row in status["run_time_entries"])
     if certificates := _certificates(status):
         yield "HTTPS", certificates
-    yield from acme_wording.details(status.get("acme"))
+    yield from acme_wording.details(status["acme"])
     if status["traffic"]["error"]:
         yield "Statistics", f"unavailable: {status['traffic']['error']}"
     yield "Serf agent", _connection(agent, f"health score {agent['health_score']} (0 is best)")
@@ -590,7 +589,7 @@ def details_of(status: schema.Facts) -> Iterator[tuple[str, str]]:
 
 def errors_window(status: schema.Facts) -> str:
     """Return since when HAProxy has counted the errors of servers."""
-    return "since start" if status["haproxy"].get("keeps_counters") else "since reload"
+    return "since start" if status["haproxy"]["keeps_counters"] else "since reload"
 
 
 def _connection(row: schema.Reachability, facts: str) -> str:
@@ -617,12 +616,8 @@ def _old_worker(worker: schema.OldWorker) -> str:
     return text
 
 
-def certificates_in(status: schema.Facts) -> schema.Certificates:
-    return status.get("certificates", {"total": 0, "valid": 0, "files": []})
-
-
 def _certificates(status: schema.Facts) -> str:
-    found = certificates_in(status)
+    found = status["certificates"]
     dated = [row for row in found["files"] if row["expires_in_s"] is not None]
     if not dated:
         return "none in use" if found["total"] else ""
@@ -635,7 +630,7 @@ def _certificates(status: schema.Facts) -> str:
 
 
 def _unmatched(status: schema.Facts) -> str:
-    found = status.get("unmatched", {"total": 0, "members": []})
+    found = status["unmatched"]
     shown = [f"{row['node']} ({_tags(row['tags']) or 'no such tag'})" for row in found["members"]]
     more = found["total"] - len(shown)
     return ", ".join([*shown, f"{more} more"] if more > 0 else shown)
@@ -664,8 +659,8 @@ def balancer_cells(row: schema.Balancer) -> tuple[str, ...]:
         "ready" if row["ready"] else "not ready",
         row["servers_digest"] or UNKNOWN,
         duration(row["serving_for_s"]),
-        row.get("rules_digest") or UNKNOWN,
-        row.get("settings_digest") or UNKNOWN,
+        row["rules_digest"] or UNKNOWN,
+        row["settings_digest"] or UNKNOWN,
         str(row["members"]),
         row["version"] or UNKNOWN,
         row["haproxy"] or UNKNOWN,

@@ -11,7 +11,7 @@ from rosterd_node.shared import advice
 
 def retry(settings_file: Path | None) -> int:
     status = ask_status(settings_file, limit="1")
-    acme = status.get("acme")
+    acme = status["acme"]
     if not acme:
         click.echo("rosterd: there are no automatic certificates: acme.enabled is not set", err=True)
         return 1

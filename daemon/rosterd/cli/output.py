@@ -105,9 +105,9 @@ def print_balancers(answer: schema.Balancers) -> None:
     titles = tuple(title.upper() for title in BALANCER_TITLES)
     _print_table([titles, *(tuple(map(escaped, balancer_cells(row))) for row in answer["balancers"])])
     for row in answer["balancers"]:
-        if applied := row.get("applied"):
+        if applied := row["applied"]:
             _print_line(f"{row['name']}: files {applied['digest']}, applied by {applied['by']} at {applied['at']}")
-    for kept in answer.get("kept", ()):  # an older daemon lacks the key
+    for kept in answer.get("kept", ()):  # 0.13.0 lacks the key
         remedy = f"if it is gone for good, run `{advice.rosterd('forget', kept['name'])}`"
         _print_line(f"{kept['name']} at {kept['address']} is absent, and stays in the template's `balancers`; {remedy}")
     for difference in answer["differences"]:
@@ -241,7 +241,7 @@ def print_explanation(answer: schema.Explanation) -> None:
     gets, by = ("would get", f" with {what_if}") if what_if else ("gets", "")
     but = f", but: {answer['reason']}" if answer["reason"] else ""
     reason = f"{gets} traffic{by}{but}" if answer["gets_traffic"] else f"{gets} no traffic{by}: {answer['reason']}"
-    if reaches := answer.get("reaches"):
+    if reaches := answer["reaches"]:
         reason = f"{'would reach' if what_if else 'reaches'} {' and '.join(reaches)}{by}{but}"
     _print_line(f"{name} {reason}")
     width = max([8, *(len(row["stage"]) for row in answer["stages"])])

@@ -120,7 +120,7 @@ def refresh(last: LastAnswer, read: Callable[[AdminAddress], schema.Status] = wh
     except DaemonUnreachable as error:
         return replace(last, error=str(error))
     events: Sequence[Json] = ()
-    with suppress(DaemonUnreachable, KeyError):  # the daemon ended meanwhile, or is an older one without events
+    with suppress(DaemonUnreachable):  # the daemon ended meanwhile
         events = ask(last.admin, f"/v1/events?limit={READ_EVENTS}")["events"]
     traffic: schema.TrafficHistory | None = None
     with suppress(DaemonUnreachable):
@@ -149,7 +149,7 @@ def picture(snapshot: LastAnswer, width: int, height: int = UNLIMITED) -> list[L
     status = snapshot.status
     head: list[Line] = [[("rosterd", "bold")]]
     if status is not None:
-        address = escaped(status["agent"].get("address") or "")
+        address = escaped(status["agent"]["address"] or "")
         head = [[*head[0], (f" {address}  ", ""), *verdict_line(status), (f"  {snapshot.at} UTC", "dim")]]
     if snapshot.error:
         older = "" if status is None else f" Showing data from {snapshot.at} UTC."
@@ -177,7 +177,7 @@ def _table(status: schema.Status, traffic: schema.TrafficHistory | None, width: 
     series = {each["name"]: each for each in traffic["services"]} if traffic else {}
     slot_s = traffic["slot_s"] if traffic else 1
     bars = 30 if width >= WIDE else 10
-    degraded = {each["name"]: found for each in status["services"] if (found := each.get("degraded"))}
+    degraded = {each["name"]: found for each in status["services"] if (found := each["degraded"])}
     cells: dict[str, Line] = {}
     for each in services:
         errors, mood, latency = wording.recent_figures(series.get(each.name), slot_s, is_tcp=each.is_tcp)

@@ -69,10 +69,10 @@ def _share_up(service: schema.Service) -> str:
 def _outage(finding: Finding, service: schema.Service, seen: Evidence) -> Ending | None:
     if wording.has_only_static_up(service):
         return _other(f"only static servers take the requests of {finding.subject}")
-    if service.get("checks_ignored"):
+    if service["checks_ignored"]:
         return _other(f"{finding.subject} sends its requests to servers that fail their health checks")
     since = seen.responses.get(finding.subject, NOTHING)
-    if service.get("degraded") or since.errors > since.served:
+    if service["degraded"] or since.errors > since.served:
         return _other(f"{finding.subject} has a server up again, but requests still fail")
     if len(seen.unchecked_in(finding.subject)) == service["serving"]:
         return _other(f"{finding.subject} sends its requests to servers without a health check")
@@ -83,7 +83,7 @@ def _number_up(_: Finding, service: schema.Service, seen: Evidence) -> Ending | 
     if wording.surplus_up(service) or wording.has_too_few(service):
         return None
     up = first_few(seen.servers_in(service["name"], "up"), MAX_NAMED)
-    ending = _other if service.get("checks_ignored") else _well
+    ending = _other if service["checks_ignored"] else _well
     return ending(f"{_share_up(service)}, as its settings ask: {up}")
 
 
@@ -118,7 +118,7 @@ _FATES: Final = {
 
 
 def _servers_down(finding: Finding, service: schema.Service, seen: Evidence) -> Ending | None:
-    if service.get("checks_ignored"):  # HAProxy then shows failed servers as up
+    if service["checks_ignored"]:  # HAProxy then shows failed servers as up
         return None
     states = {name: state for state in (*_FATES, "unknown") for name in seen.servers_in(finding.subject, state)}
     states |= dict.fromkeys(seen.unchecked_in(finding.subject), "unchecked")
@@ -139,7 +139,7 @@ def _servers_down(finding: Finding, service: schema.Service, seen: Evidence) -> 
 
 
 def _is_missing(node: str, seen: Evidence) -> bool:
-    return any(row["node"] == node for row in seen.status.get("missing_nodes", ()))
+    return any(row["node"] == node for row in seen.status["missing_nodes"])
 
 
 def _missing(finding: Finding, seen: Evidence) -> Ending | None:
@@ -172,14 +172,14 @@ def _of_named_members(good_news: str, finding: Finding, seen: Evidence) -> Endin
 def _guard(_: Finding, seen: Evidence) -> Ending:
     if seen.status["guard"]:
         return _other("the isolation guard is engaged again")
-    if seen.status.get("guard_overridden"):
+    if seen.status["guard_overridden"]:
         return _other("the isolation guard is overridden, and its cause lasts")
-    ending = _other if seen.status.get("missing_nodes") else _well
+    ending = _other if seen.status["missing_nodes"] else _well
     return ending("the balancer no longer seems to be cut off")
 
 
 def _unfinished(finding: Finding, seen: Evidence) -> Ending | None:
-    if any(row["name"] == finding.subject for row in seen.status.get("deploys", ())):
+    if any(row["name"] == finding.subject for row in seen.status["deploys"]):
         return None
     return _other(f"{finding.subject} no longer runs two versions")
 
@@ -189,7 +189,7 @@ def _unfinished(finding: Finding, seen: Evidence) -> Ending | None:
 
 def _backend(finding: Finding, seen: Evidence) -> Ending:
     name = finding.subject
-    row = next((each for each in seen.status.get("other_backends", ()) if each["name"] == name), None)
+    row = next((each for each in seen.status["other_backends"] if each["name"] == name), None)
     if row is None:
         return _other(f"backend {name} was removed, has become a service, or is no longer watched")
     if not row["serving"]:
@@ -201,7 +201,7 @@ def _backend(finding: Finding, seen: Evidence) -> Ending:
 
 
 def _certificate(finding: Finding, seen: Evidence) -> Ending:
-    rows = (*wording.certificates_in(seen.status)["files"], *seen.status.get("other_certificates", ()))
+    rows = (*seen.status["certificates"]["files"], *seen.status["other_certificates"])
     row = next((each for each in rows if each["file"] == finding.subject), None)
     if row is None or row["expires_at"] is None:
         return _other(f"the status no longer has a certificate for {finding.subject}")
@@ -210,7 +210,7 @@ def _certificate(finding: Finding, seen: Evidence) -> Ending:
 
 
 def _acme(finding: Finding, seen: Evidence) -> Ending | None:
-    acme = seen.status.get("acme")
+    acme = seen.status["acme"]
     name = finding.subject
     if acme is None:
         return _other("automatic certificates are switched off")
@@ -231,14 +231,14 @@ def _change(_: Finding, seen: Evidence) -> Ending | None:
     status = seen.status
     if status["action_error"] or status["blueprint"]["error"] or status["plan"]["action"] in ("reload", "unknown"):
         return None
-    if status["plan"].get("left"):
+    if status["plan"]["left"]:
         return _other("changes are accepted, but HAProxy still differs from the desired configuration")
     return _well("HAProxy runs the present settings and template")
 
 
 def _file(finding: Finding, seen: Evidence) -> Ending | None:
     file = finding.subject
-    if any(row["file"] == file for row in seen.status.get("changed_files", ())):
+    if any(row["file"] == file for row in seen.status["changed_files"]):
         return None
     if file in seen.watched_files:
         return _well(f"HAProxy has loaded {file}")

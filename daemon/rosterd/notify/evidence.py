@@ -40,7 +40,7 @@ class Evidence:
     @cached_property
     def closed(self) -> frozenset[str]:
         """The services in maintenance, and their canaries."""
-        closed = frozenset(name for name, each in self.services.items() if each.get("maintenance"))
+        closed = frozenset(name for name, each in self.services.items() if each["maintenance"])
         return closed.union(name for name, each in self.services.items() if wording.canary_of(each) in closed)
 
     @cached_property

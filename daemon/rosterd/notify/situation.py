@@ -26,7 +26,7 @@ def _clients(seen: Evidence) -> str:
     for name, service in seen.services.items():
         if not wording.canary_of(service) or service["serving"]:  # else its main service takes its clients
             by_effect.setdefault(_effect(service, seen), []).append(name)
-    for row in seen.status.get("other_backends", ()):
+    for row in seen.status["other_backends"]:
         if row["down"]:
             by_effect[_NOT_SERVED].append(row["name"])
         elif row["serving"]:
@@ -43,9 +43,9 @@ def _effect(service: schema.Service, seen: Evidence) -> str:
         return "the maintenance page is on for {}"
     if wording.is_idle(service):
         return "no server is expected for {}"
-    if wording.is_down(service) or wording.is_removed(service) or service.get("missing_auth_server"):
+    if wording.is_down(service) or wording.is_removed(service) or service["missing_auth_server"]:
         return _NOT_SERVED
-    if service.get("degraded"):
+    if service["degraded"]:
         return "requests to {} get errors"
     if wording.has_only_static_up(service):
         return "only static servers take the requests of {}"

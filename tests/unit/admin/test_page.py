@@ -68,7 +68,7 @@ def test_hostile_text_adds_no_elements() -> None:
         status = {
             **quiet(service(text, server(text, check=text, up=False, kept=text))),
             **dict.fromkeys(("guard", "action_error"), text),
-            "quarantined": [{"name": text, "reason": text}],
+            "quarantined": [{"name": text, "address": None, "reason": text}],
         }
         return [
             tag

@@ -101,7 +101,7 @@ def test_problem_is_raised_again_and_not_cleared_when_it_grows() -> None:
 
 
 def test_members_cannot_flood_the_log() -> None:
-    scene = {"quarantined": [{"name": f"x{number}", "reason": "bad"} for number in range(1000)]}
+    scene = {"quarantined": [{"name": f"x{number}", "address": None, "reason": "bad"} for number in range(1000)]}
     assert len(logged(scene, scene, scene, {})) == 2 * (MAX_SHOWN + 1)
 
 
@@ -124,7 +124,7 @@ def test_starting_server_of_a_deploy_is_no_problem() -> None:
     assert not list(problems_of(status_with(site("shop", UP, {**DOWN, "weight_reason": "deploy"}))))
 
 
-def test_failed_server_on_another_page_of_an_older_daemon_counts() -> None:
+def test_failed_server_on_another_page_counts() -> None:
     assert severity_of(judged(status_with(site("shop", UP, states={"up": 1, "down": 1})))) == 1
 
 

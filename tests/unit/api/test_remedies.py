@@ -63,7 +63,8 @@ def test_command_fits_a_docker_host() -> None:
 
 
 def test_refused_declaration_is_in_the_headline() -> None:
-    refused = [{"service": "blog", "members": ["blog-1"], "reason": "host a.test already leads to shop"}]
+    reason = "host a.test already leads to shop"
+    refused = [{"service": "blog", "members": ["blog-1"], "reason": reason, "not_admitted": False}]
     assert judged({**quiet(), "declaration_errors": refused})["health"]["mood"] == "warn"
 
 

@@ -9,7 +9,7 @@ from rosterd.api.problems.verdict import problems_of, severity_of
 from rosterd.api.wording import Mood, ServiceLines, details_of, duration, recent_figures, service_lines
 from rosterd.model import Status
 from rosterd.policy import hold
-from tests.page.scenes import Json, quiet, server, service, troubled
+from tests.page.scenes import Json, quiet, server, service, static_server, troubled
 from tests.support.answers import judged
 from tests.support.problem_scenes import Shown, shown_in
 
@@ -19,10 +19,6 @@ RECOVERING = "health check passed: still recovering, or set down by an agent che
 
 def lines_of(found: Json, max_servers: int = MANY) -> ServiceLines:
     return service_lines(found, max_servers)
-
-
-def static(name: str, **fields: object) -> Json:
-    return {key: value for key, value in server(name, **fields).items() if key not in ("kept", "manual_state")}
 
 
 def routed(name: str, *servers: Json, **routing: object) -> Json:
@@ -115,13 +111,13 @@ class TestTroubles:
         assert not [each for each in shown_in(quiet(service("nodes", *rows, leaving=leaving))) if each.urgent]
 
     def test_static_server_in_place_of_members_is_a_warning(self) -> None:
-        status = quiet(service("nodes", template_servers=[static("sorry")]))
+        status = quiet(service("nodes", template_servers=[static_server("sorry")]))
         assert [(each.kind, each.urgent) for each in shown_in(status)] == [("fallback", False)]
         assert severity_of(judged(status)) == 1
 
     def test_service_of_static_servers_is_judged_like_any_other(self) -> None:
         for ups, state, severity in ((True, True), "healthy", 0), ((True, False), "degraded", 1), ((False,), "down", 2):
-            rows = [static(f"s{number}", up=up) for number, up in enumerate(ups)]
+            rows = [static_server(f"s{number}", up=up) for number, up in enumerate(ups)]
             found = {**routed("old", match={}), "template_servers": rows}
             assert (lines_of(found).state, severity_of(judged(quiet(found)))) == (state, severity)
             assert lines_of(found).up == f"{sum(ups)}/{len(ups)}"
@@ -146,15 +142,17 @@ class TestTroubles:
 
     def test_number_of_shown_in_a_kind_is_limited(self) -> None:
         """The last trouble has the number of those left out."""
-        status = {**quiet(), "quarantined": [{"name": f"x{number}", "reason": "y"} for number in range(50)]}
+        status = {
+            **quiet(),
+            "quarantined": [{"name": f"x{number}", "address": None, "reason": "y"} for number in range(50)],
+        }
         found = shown_in(status)
         assert len(found) == 21
         assert found[-1] == Shown("quarantined", "and 30 more")
 
-    def test_fields_that_an_older_daemon_lacks_are_no_trouble(self) -> None:
-        """The status may be that of a daemon of another version."""
-        status = {key: value for key, value in quiet().items() if key not in {"barred", "damped", "guard_overridden"}}
-        assert shown_in(status) == ()
+    def test_fields_that_the_last_release_lacks_are_no_trouble(self) -> None:
+        newer = {"kept_balancers", "node_entries", "new_findings", "paused_frontends"}
+        assert shown_in({key: value for key, value in quiet().items() if key not in newer}) == ()
 
 
 def test_details_say_since_when_a_part_is_unreachable() -> None:
@@ -241,12 +239,6 @@ class TestServices:
         unknown = dict.fromkeys(("sessions", "queue", "rate_per_s", "errors", "check", "health_age_s"))
         line = self.one(**unknown)
         assert (line.since, line.active, line.rate, line.errors) == ("-", "-", "-", "-")
-
-    def test_missing_figures_of_an_older_daemon_are_shown_as_unknown(self) -> None:
-        """The status may be that of a daemon of another version."""
-        old = {key: value for key, value in server("web-1").items() if key not in {"sessions", "queue", "rate_per_s"}}
-        lines = lines_of({"name": "nodes", "servers": [old], "leaving": []})
-        assert (lines.up, lines.rate, lines.servers[0].active) == ("1/1", "-", "-")
 
     def test_ipv6_address_is_shown_in_brackets(self) -> None:
         """The brackets separate the address from the port."""

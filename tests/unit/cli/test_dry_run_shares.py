@@ -11,12 +11,13 @@ from rosterd.model import AdminState, Backend, Desired, Nothing, Running, Runnin
 from rosterd.reconcile.plan.diff import PlanningContext, compare
 from rosterd.settings import ServiceSettings, Settings
 from testbed.members import record, table_of
+from tests.page import scenes
 from tests.support.rendering import EXTENDS, blueprint_of, compile_template
 
 WEB = Server("web", 1, IPv4Address("10.0.0.1"), 80, 100, AdminState.READY)
 UP = RunningServer("web", 1, WEB.address, 80, 100, AdminState.READY, up=True, checked=True)
 NONE: Mapping[str, float] = {}
-STATUS = {"services": [{"name": "shop", "servers": [{"name": "web", "weight": 100}]}]}
+STATUS = {"services": [scenes.service("shop", scenes.server("web"))]}
 
 
 def revision_with(service):
@@ -58,7 +59,7 @@ def test_measured_order_of_zones_is_no_difference() -> None:
     own = record("lb-1", "10.0.0.9", role="balancer", zone="eu-1")
     near, far = (replace(WEB, name=zone, tags={"zone": zone}) for zone in ("us-2", "us-1"))
     zone = {"name": "eu-1", "priorities": [["us-2"], ["us-1"]]}
-    status = {"agent": {"address": "10.0.0.9"}, "services": [{"name": "shop", "servers": [], "zone": zone}]}
+    status = {"agent": {"address": "10.0.0.9"}, "services": [scenes.service("shop", zone=zone)]}
     seen = {"us-2": replace(UP, name="us-2", weight=200), "us-1": replace(UP, name="us-1", weight=1)}
     running = Running("3.0", 1, "a", {"shop": seen}, {})
     desired = Desired("a", (Backend("shop", (near, far)),), "")

@@ -26,7 +26,7 @@ STATUS = {
     "version": BAD,
     "action_error": BAD,
     "services": [service(BAD, server(BAD, kept=BAD))],
-    "quarantined": [{"name": BAD, "reason": BAD}],
+    "quarantined": [{"name": BAD, "address": None, "reason": BAD}],
 }
 PLAN = {
     "action": "reload",
@@ -155,6 +155,14 @@ def test_long_stage_name_widens_its_column(capsys):
         {"stage": name, "holds": True, "text": "x", "service": "", "setting": ""} for name in ("a", "shop-app-10")
     ]
     print_explanation(
-        {"node": "app", "name": None, "what_if": "", "reason": "", "gets_traffic": True, "stages": stages}
+        {
+            "node": "app",
+            "name": None,
+            "what_if": "",
+            "reason": "",
+            "gets_traffic": True,
+            "reaches": [],
+            "stages": stages,
+        }
     )
     assert capsys.readouterr().out.splitlines()[1:] == ["  ok a            x", "  ok shop-app-10  x"]

@@ -21,6 +21,7 @@ from rosterd.serf.node_names import Node
 from rosterd.serf.queries.maintenance_query import FOLLOWS, Message, Switches, payload_of
 from rosterd.serf.queries.server_use_query import response_of
 from testbed.serf_fake import FakeAgent, FakeMember
+from tests.page.scenes import server, service
 
 NODES = ("web1", "web2", "web3")
 
@@ -60,9 +61,8 @@ class Cluster:
         if not self.daemon_answers:
             raise DaemonUnreachable("no answer")
         self.daemon_answers -= 1
-        servers = [{"name": name, "up": True, "state": "ready", "weight": 1} for name in (*NODES, "web4")]
         members = [{"name": name, "node": name} for name in NODES]
-        return {"services": [{"name": "web", "min_servers": 1, "servers": servers}]}, {"members": members}
+        return {"services": [service("web", *map(server, (*NODES, "web4")))]}, {"members": members}
 
     async def roll(self, command: Sequence[str], at_most: int = 1, command_s: float = 20) -> None:
         """Roll over all nodes."""

@@ -118,7 +118,10 @@ class TestRoom:
 
     def test_problems_do_not_displace_the_servers(self) -> None:
         """The urgent problems come first."""
-        status = {**troubled(), "quarantined": [{"name": f"x{number}", "reason": "y"} for number in range(50)]}
+        status = {
+            **troubled(),
+            "quarantined": [{"name": f"x{number}", "address": None, "reason": "y"} for number in range(50)],
+        }
         lines = text(answer(status), 80, 24).splitlines()
         assert [line.partition(":")[0] for line in lines[1:4]] == ["Serf agent", "HAProxy", "isolation guard"]
         assert lines[5].startswith("SERVICE")
@@ -134,7 +137,7 @@ def hostile(name: str) -> dict[str, Any]:
     return {
         **troubled(),
         "services": [service(name, server(name, check=name, kept=name, up=False, address=name))],
-        "quarantined": [{"name": name, "reason": name}],
+        "quarantined": [{"name": name, "address": None, "reason": name}],
         "action_error": name,
     }
 

@@ -153,7 +153,7 @@ ENDS = {
     ("rules differ", "rules differ"): {UNKNOWN: [{}], LASTS: [NO_AGENT]},
     ("unfinished deploy", "unfinished"): {
         UNKNOWN: [{}],
-        LASTS: [{"deploys": [{"name": "shop/app", "abandoned": False}]}],
+        LASTS: [{"deploys": [{"name": "shop/app", "services": [], "abandoned": False}]}],
     },
     ("certificate", "own certificate expires"): {
         WELL: [own_certificate(90)],

@@ -46,7 +46,7 @@ async def test_other_member_neither_declares_nor_serves_until_it_has_the_tag(fle
     (failed,) = (each for each in explanation(balancer.loop.report(), "web-2")["stages"] if not each["holds"])
     assert failed["setting"] == "declared.match"
     assert "env=production" in failed["text"]
-    problems = of_tags({"declaration_errors": declaration_errors_answer(balancer.loop.report())})
+    problems = of_tags({"declaration_errors": declaration_errors_answer(balancer.loop.report()), "unused_tags": []})
     assert [each.fails_check for each in problems] == ([False] if "hosts" in tags else [])
     assert "web-2" in serving(await join(fleet, 2, env="production"))
 

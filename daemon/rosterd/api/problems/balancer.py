@@ -31,7 +31,7 @@ _LEADING_FILE = re.compile(r"(?:\S+ \()?(?P<file>[\w./-]+\.(?:toml|j2|cfg))[:,) 
 def of_parts(status: schema.Facts) -> Iterator[Problem]:
     agent = status["agent"]
     proxy = status["haproxy"]
-    if folders := status.get("full_disks"):
+    if folders := status["full_disks"]:
         yield _problem(kinds.DISK_FULL, f"this balancer has no room in {', '.join(folders)}: free some space")
     if not agent["reachable"]:
         kind = kinds.AGENT if status["ready"] else kinds.AGENT_LONG_LOST
@@ -44,31 +44,31 @@ def of_parts(status: schema.Facts) -> Iterator[Problem]:
         yield _problem(
             kinds.PAUSED, f"{name} takes no clients since a reload: free its port, if another program has it", name
         )
-    if endpoint := status.get("closed_check_port"):
+    if endpoint := status["closed_check_port"]:
         text = f"no `bind` line listens at {endpoint}, where keepalived checks HAProxy"
         yield _problem(kinds.CLOSED_CHECK_PORT, f"{text}: restore the line, or set the shared address up again")
-    for container in status.get("paused_containers", ()):
+    for container in status["paused_containers"]:
         yield _problem(kinds.REPLACING, describe_pause(container))
-    if error := status.get("message_error"):
+    if error := status["message_error"]:
         yield _problem(kinds.MESSAGE_WAITS, error)
 
 
 def of_gossip(status: schema.Facts) -> Iterator[Problem]:
-    if status["guard"] and (silent := status.get("silent_nodes")):
+    if status["guard"] and (silent := status["silent_nodes"]):
         yield _no_gossip(silent, status["guard"])
     elif status["guard"]:
         yield _problem(kinds.GUARD, _guard_text(status))
-    if overridden := status.get("guard_overridden"):
+    if overridden := status["guard_overridden"]:
         yield _problem(kinds.GUARD_OVERRIDDEN, f"failed members are removed although {overridden}")
-    if blocked := status.get("blocked_udp"):
+    if blocked := status["blocked_udp"]:
         members = first_few(blocked["members"], 1, blocked["members_total"])
         text = f"gossip reaches {members} by TCP, but not by UDP, so drains fail and changes arrive late"
         ports = " and ".join(map(str, blocked["ports"]))
         remedy = f"open UDP port {ports} in both directions, in each firewall"
         yield Problem(kinds.UDP_BLOCKED, "", f"{text}: {remedy}", names=tuple(blocked["members"]))
-    if status["agent"].get("admits_anyone"):
+    if status["agent"]["admits_anyone"]:
         yield _problem(kinds.OPEN, OPEN_GOSSIP)
-    if status["agent"].get("alone") and any(map(_lacks_members, status["services"])):
+    if status["agent"]["alone"] and any(map(_lacks_members, status["services"])):
         remedy = "if the nodes' agents run, run `serf join BALANCER` on one of them, and list some nodes in serf.seeds"
         yield _problem(kinds.ALONE, f"this balancer is alone in its cluster: {remedy}")
 
@@ -79,7 +79,7 @@ def _guard_text(status: schema.Facts) -> str:
         return f"failed members are kept, and those that are down go after policy.max_hold_s: {status['guard']}"
     text = f"no failed member is removed: {status['guard']}"
     agent = status["agent"]
-    port = agent.get("gossip_port")
+    port = agent["gossip_port"]
     if not (port and agent["reachable"] and agent["health_score"]):
         return text
     states = [states_in(service) for service in status["services"]]
@@ -91,7 +91,7 @@ def _guard_text(status: schema.Facts) -> str:
 def _removes_dead(status: schema.Facts) -> bool:
     """Return whether the hold of a dead server has an end, as it has after a scale-in."""
     rows = (row for service in status["services"] for row in service["servers"])
-    return any(row["up"] is False and row.get("kept_for_s") is not None for row in rows)
+    return any(row["up"] is False and row["kept_for_s"] is not None for row in rows)
 
 
 def _no_gossip(silent: schema.SilentNodes, guard: str) -> Problem:
@@ -112,14 +112,14 @@ def of_configuration(status: schema.Facts) -> Iterator[Problem]:
         yield _failed_change(kinds.EDIT_REJECTED, text, "the settings or the template")
     if error := status["action_error"]:
         yield _failed_change(kinds.ACTION_FAILED, error, "HAProxy's configuration")
-    survived = status["plan"].get("survived", [])
+    survived = status["plan"]["survived"]
     for reason in survived:
         text = f"a reload has not ended this difference, so the next one for it waits: {reason['detail']}"
         yield replace(_problem(kinds.FUTILE_RELOAD, text), detail="HAProxy's configuration")
-    for reason in status["plan"].get("left", ()):
+    for reason in status["plan"]["left"]:
         if reason not in survived:
             yield _problem(kinds.NOT_APPLIED, reason["detail"])
-    for row in status.get("rule_differences", ()):
+    for row in status["rule_differences"]:
         yield _problem(kinds.RULES_DIFFER, row["text"])
 
 
@@ -131,10 +131,10 @@ def of_findings(status: schema.Facts) -> Iterator[Problem]:
 
 
 def of_restart(status: schema.Facts) -> Iterator[Problem]:
-    if status.get("restart_drops_rpc_key"):
+    if status["restart_drops_rpc_key"]:
         text = "the settings no longer have the RPC key in use, so the daemon's next start may not reach its agent"
         yield _problem(kinds.RPC_KEY, f"{text}: restore the key in [serf], or give the agent the new one too")
-    if keys := status.get("awaits_restart"):
+    if keys := status["awaits_restart"]:
         yield _problem(kinds.AWAITS_RESTART, f"the edit of {', '.join(keys)} applies when the daemon restarts")
 
 
@@ -148,16 +148,16 @@ def _failed_change(kind: Kind, error: str, default_file: str) -> Problem:
 
 
 def of_files(status: schema.Facts) -> Iterator[Problem]:
-    if copy := status.get("live_edit"):
+    if copy := status["live_edit"]:
         text = f"HAProxy runs an edit of the generated file, kept as {copy}, and loses it at the next reload"
         remedy = f"make the change in the template, or drop it with `{advice.rosterd('reload')}`"
         yield _problem(kinds.HAND_EDIT, f"{text}: {remedy}")
-    for mount in status.get("stale_mounts", ()):
+    for mount in status["stale_mounts"]:
         fate = f"renamed it to {mount['renamed_to']}" if mount["renamed_to"] else "replaced or deleted it"
         text = f"{mount['file']} is mounted alone, and the host has {fate}, so no edit of it arrives"
         remedy = "restart the container, and mount the file's folder instead of the file"
         yield _problem(kinds.STALE_MOUNT, f"{text}: {remedy}", mount["file"])
-    for row in status.get("changed_files", ()):
+    for row in status["changed_files"]:
         text = f"{row['file']}: {row['reason'].removesuffix('.')}"
         if row["rejected"]:
             yield _problem(kinds.FILE_REJECTED, f"{text}; HAProxy goes on with the content that it has", row["file"])

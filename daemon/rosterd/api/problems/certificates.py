@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from rosterd.api import acme_wording, wording
+from rosterd.api import acme_wording
 from rosterd.api.problems import kinds
 from rosterd.api.problems.kinds import Kind, Problem
 
@@ -16,12 +16,12 @@ URGENT_S = 3 * 86400.0
 
 
 def of_acme(status: schema.Facts) -> Iterator[Problem]:
-    acme = status.get("acme")
+    acme = status["acme"]
     if acme is None:
         return
     if acme["error"]:
         yield Problem(kinds.ACME, "", f"nothing is ordered or renewed: {acme['error']}")
-    if offset_s := acme.get("clock_offset_s"):
+    if offset_s := acme["clock_offset_s"]:
         direction = "ahead of" if offset_s > 0 else "behind"
         text = f"this machine's clock is {abs(offset_s) // 60} minutes {direction} the CA's: set it by NTP"
         yield Problem(kinds.ACME_NOTE, "clock", text)
@@ -33,8 +33,8 @@ def of_acme(status: schema.Facts) -> Iterator[Problem]:
 
 
 def of_files(status: schema.Facts) -> Iterator[Problem]:
-    certificates = wording.certificates_in(status)
-    acme = status.get("acme")
+    certificates = status["certificates"]
+    acme = status["acme"]
     has_valid = certificates["valid"] or (acme and acme["served"])
     urgent = kinds.CERTIFICATE if has_valid else kinds.NO_CERTIFICATE
     for row in certificates["files"]:
@@ -45,7 +45,7 @@ def of_files(status: schema.Facts) -> Iterator[Problem]:
 
 
 def of_template(status: schema.Facts) -> Iterator[Problem]:
-    for row in status.get("other_certificates", ()):
+    for row in status["other_certificates"]:
         if row["expires_in_s"] is None:
             yield Problem(kinds.CERTIFICATE_NOTE, row["file"], f"{row['file']} is not watched: {row['error']}")
         else:

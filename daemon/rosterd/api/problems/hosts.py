@@ -13,13 +13,13 @@ if TYPE_CHECKING:
 
 
 def of_hosts(status: schema.Facts) -> Iterator[Problem]:
-    for row in status.get("host_problems", ()):
+    for row in status["host_problems"]:
         if row["container"]:
             container = f"{row['container']}@{row['host']}"
             yield Problem(kinds.REFUSED, container, f"{container}: {row['reason']}")
         else:
             yield Problem(kinds.HOST, row["host"], f"{row['host']}: {row['reason']}")
-    for crashing in status.get("crashing", ()):
+    for crashing in status["crashing"]:
         name = crashing["container"]
         host = crashing["host"]
         yield Problem(kinds.CRASHING, f"{name}@{host}", f"{host}: {crashing['reason']}", detail=name)
@@ -27,7 +27,7 @@ def of_hosts(status: schema.Facts) -> Iterator[Problem]:
 
 def of_missing_nodes(status: schema.Facts) -> Iterator[Problem]:
     serving = {each.subject: each for each in of_serving_missing_nodes(status)}
-    for row in status.get("missing_nodes", ()):
+    for row in status["missing_nodes"]:
         if row["node"] not in serving:
             yield _lost(row)
         elif not status["guard"]:  # else the guard's problem tells of it
@@ -35,9 +35,9 @@ def of_missing_nodes(status: schema.Facts) -> Iterator[Problem]:
 
 
 def of_serving_missing_nodes(status: schema.Facts) -> Iterator[Problem]:
-    silent = status.get("silent_nodes")
-    for row in status.get("missing_nodes", ()):
-        if silent and row.get("serves") and not row["refuses"]:
+    silent = status["silent_nodes"]
+    for row in status["missing_nodes"]:
+        if silent and row["serves"] and not row["refuses"]:
             text = f"gossip does not reach {row['node']} at {row['address']}, which still serves for now"
             kind = kinds.MISSING_BUT_SERVING if row["warning"] else kinds.LONG_MISSING
             yield Problem(kind, row["node"], f"{text}: {restore_gossip(silent)}")

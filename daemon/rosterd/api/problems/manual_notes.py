@@ -16,7 +16,7 @@ def note_text(row: schema.ManualNote) -> str:
     """Say what becomes of the state of a member that has no server."""
     fact = f"{row['state']} was set manually"
     member = machine_in(row["server"])
-    if row.get("alive"):
+    if row["alive"]:
         return f"{fact}, and applies again if the member gets that server back"
     if is_renamed_at_each_start(member, row["node"]):
         return f"{fact}, but ends when its agent restarts, since that takes a new name"
@@ -37,18 +37,18 @@ def joint_notes(rows: Iterable[schema.ManualNote]) -> Iterator[schema.ManualNote
 
 
 def _absence(row: schema.ManualNote) -> str:
-    if not row.get("alive"):
+    if not row["alive"]:
         return "is away"
-    return "is not served" if row.get("in_haproxy") else "is not in HAProxy"
+    return "is not served" if row["in_haproxy"] else "is not in HAProxy"
 
 
 def of_manual_notes(status: schema.Facts) -> Iterator[Problem]:
-    for row in joint_notes(status.get("manual_notes", ())):
+    for row in joint_notes(status["manual_notes"]):
         server = row["server"]
         absence = _absence(row)
         text = f"{row['service']}/{server} {absence}: {note_text(row)}; {how_to_end(server)}"
         yield Problem(kinds.MANUAL_STATE, row["service"], text, node=machine_in(server))
-    for out in status.get("still_out", ()):
+    for out in status["still_out"]:
         node = out["node"]
         services = ", ".join(out["services"])
         text = f"{node} returned at {out['returned_at']}, and still has its manual state in {services}"

@@ -27,7 +27,7 @@ def of_servers(status: schema.Facts) -> Iterator[Problem]:
     services = status["services"]
     total = sum(states_in(service).total() for service in services)
     share_down = f"{sum(map(wording.failed_in, services))} of {counted(total, 'server')}"
-    least = "at least " if status.get("page", {}).get("next") else ""
+    least = "at least " if status["page"]["next"] else ""
     for service in services:
         name = service["name"]
         groups = _by_problem(service)
@@ -61,7 +61,7 @@ def _label(rows: Sequence[wording.ServerRow]) -> str:
 def _of_machine(kind: Kind, service: str, rows: Sequence[wording.ServerRow], reason: str, detail: str) -> Problem:
     member = wording.as_member(rows[0])
     node = machine_in(member["name"]) if member else service  # `rosterd explain` knows static servers by their service
-    for_s = member.get("kept_for_s") if member and kind is kinds.KEPT else None
+    for_s = member["kept_for_s"] if member and kind is kinds.KEPT else None
     text = f"{service}/{_label(rows)}: {reason}"
     names = tuple(row["name"] for row in rows)
     return Problem(kind, service, text, node=node, for_s=for_s, detail=detail, names=names)
@@ -82,10 +82,10 @@ def _by_problem(service: schema.Service) -> dict[tuple[Kind, str], list[wording.
     has_failures = wording.failed_in(service) > 0
     for row in wording.servers_of(service):
         if has_failures and _is_down(row) and not wording.is_on_standby(row):
-            groups.setdefault((kinds.DOWN, _why_down(row, service.get("server_maxconn"))), []).append(row)
+            groups.setdefault((kinds.DOWN, _why_down(row, service["server_maxconn"])), []).append(row)
         if (member := wording.as_member(row)) and (kept := member["kept"]):
             groups.setdefault((kinds.KEPT, REASONS.get(kept, kept)), []).append(row)
-        if member and member.get("manual_state"):
+        if member and member["manual_state"]:
             groups.setdefault((kinds.MANUAL_STATE, f"{row['state']} set manually"), []).append(row)
     return groups
 
@@ -99,12 +99,12 @@ def _has_unlisted_failures(service: schema.Service) -> bool:
 
 
 def of_displaced(status: schema.Facts) -> Iterator[Problem]:
-    rows = ((row, row.get("reason") or f"{row['by']} has the same address and port") for row in status["displaced"])
+    rows = ((row, row["reason"]) for row in status["displaced"])
     yield from _excluded(kinds.DISPLACED, rows)
 
 
 def of_cookies(status: schema.Facts) -> Iterator[Problem]:
-    for row in status.get("same_cookies", ()):
+    for row in status["same_cookies"]:
         members = first_few(row["members"], MAX_ALIKE, row["members_total"])
         text = f"{members} have the same cookie in {row['service']}, so all their sessions go to one of them"
         remedy = "on a cloned machine, run `rosterd-node leave`, and join again under another name"
@@ -112,26 +112,26 @@ def of_cookies(status: schema.Facts) -> Iterator[Problem]:
 
 
 def of_tags(status: schema.Facts) -> Iterator[Problem]:
-    for error in status.get("declaration_errors", ()):
+    for error in status["declaration_errors"]:
         first = error["members"][0]
         text = f"{first_few(error['members'], 1)}: {error['reason']}"
-        kind = kinds.NOT_ADMITTED if error.get("not_admitted") else kinds.DECLARATION
+        kind = kinds.NOT_ADMITTED if error["not_admitted"] else kinds.DECLARATION
         yield Problem(kind, error["service"], text, node=first, detail=text, names=tuple(error["members"]))
-    for unused in status.get("unused_tags", ()):
+    for unused in status["unused_tags"]:
         first = unused["members"][0]
         text = f"{first_few(unused['members'], 1, unused['members_total'])}: {unused['reason']}"
         yield Problem(kinds.UNUSED_TAG, unused["tag"], text, node=first)
 
 
 def of_exclusions(status: schema.Facts) -> Iterator[Problem]:
-    told = {(error["service"], name) for error in status.get("declaration_errors", ()) for name in error["members"]}
-    untold = (row for row in status.get("barred", ()) if (row["service"], machine_in(row["server"])) not in told)
+    told = {(error["service"], name) for error in status["declaration_errors"] for name in error["members"]}
+    untold = (row for row in status["barred"] if (row["service"], machine_in(row["server"])) not in told)
     yield from _excluded(kinds.BARRED, ((row, row["reason"]) for row in untold))
-    for full in status.get("full", ()):
+    for full in status["full"]:
         text = f"{full['service']} reached max_servers = {full['max_servers']}; {full['left_out']} more are excluded"
         yield Problem(kinds.FULL, full["service"], text)
     flapping = "its member is flapping, so its changes are delayed"
-    yield from _excluded(kinds.DAMPED, ((row, flapping) for row in status.get("damped", ())))
+    yield from _excluded(kinds.DAMPED, ((row, flapping) for row in status["damped"]))
 
 
 def _excluded(kind: Kind, rows: Iterable[tuple[_Excluded, str]]) -> Iterator[Problem]:
@@ -146,12 +146,12 @@ def _excluded(kind: Kind, rows: Iterable[tuple[_Excluded, str]]) -> Iterator[Pro
 
 
 def of_members(status: schema.Facts) -> Iterator[Problem]:
-    for name in status.get("untagged", ()):
+    for name in status["untagged"]:
         yield Problem(kinds.NO_TAGS, name, f"{name} has no tags, so no service matches it: {RESTORE_TAGS}")
     for invalid in status["quarantined"]:
-        at = f" at {invalid['address']}" if invalid.get("address") else ""
+        at = f" at {invalid['address']}" if invalid["address"] else ""
         yield Problem(kinds.QUARANTINED, invalid["name"], f"{invalid['name']}{at}: {invalid['reason']}")
-    for stray in status.get("stray_states", ()):
+    for stray in status["stray_states"]:
         text = f"{stray['node']} is not kept out by {' '.join(stray['tags'])}: there is no such service here"
         yield Problem(kinds.STRAY_STATE, stray["node"], text, node=stray["name"])
 

@@ -22,14 +22,14 @@ def of_services(status: schema.Facts) -> Iterator[Problem]:
     if not status["haproxy"]["reachable"]:
         return
     # A deploy runs two versions side by side.
-    in_deploy = {name for deploy in status.get("deploys", ()) for name in deploy.get("services", ())}
+    in_deploy = {name for deploy in status["deploys"] for name in deploy["services"]}
     for service in status["services"]:
         if wording.is_idle(service):
             continue
         fallback = _fallback(service)
         if fallback:
             yield fallback
-        yield from _outage(service, status.get("untagged", ()), has_fallback=fallback is not None)
+        yield from _outage(service, status["untagged"], has_fallback=fallback is not None)
         yield from _number_up(service, is_in_deploy=service["name"] in in_deploy)
         yield from _shifted_traffic(service)
 
@@ -37,7 +37,7 @@ def of_services(status: schema.Facts) -> Iterator[Problem]:
 def _fallback(service: schema.Service) -> Problem | None:
     name = service["name"]
     states = states_in(service)
-    canary = service.get("canary")
+    canary = service["canary"]
     if wording.has_only_static_up(service):
         text = f"{name}: no member is up; only static servers take requests"
         manual = _manual_states(service)
@@ -56,8 +56,8 @@ def _outage(service: schema.Service, untagged: Sequence[str], *, has_fallback: b
     if wording.is_removed(service):
         text = f"{name}: its containers were stopped, and clients get 503; {_how_to_forget(name)}"
         yield Problem(kinds.REMOVED, name, text, is_listed=has_none_up)
-    elif has_none_up and service.get("overloaded") and states_in(service)["down"] and wording.is_down(service):
-        remedy = wording.limit_connections(service.get("server_maxconn"))
+    elif has_none_up and service["overloaded"] and states_in(service)["down"] and wording.is_down(service):
+        remedy = wording.limit_connections(service["server_maxconn"])
         text = f"{name} has no server up, and is probably overloaded: {remedy}"
         yield Problem(kinds.OVERLOADED, name, text)
     elif has_none_up:
@@ -74,7 +74,7 @@ def _outage(service: schema.Service, untagged: Sequence[str], *, has_fallback: b
 
 def _why_none_is_up(service: schema.Service) -> str:
     name = service["name"]
-    if service.get("forgotten_in_s") is not None:
+    if service["forgotten_in_s"] is not None:
         return f"has no members: `{advice.rosterd('explain', name)}` says what became of them; {_how_to_forget(name)}"
     states = states_in(service)
     manual = _manual_states(service)
@@ -87,7 +87,7 @@ def _why_none_is_up(service: schema.Service) -> str:
 
 def _manual_states(service: schema.Service) -> str:
     """Name the manual states of a service's members, and the command that ends the first; empty if there is none."""
-    rows = [row for row in service["servers"] if row.get("manual_state")]
+    rows = [row for row in service["servers"] if row["manual_state"]]
     if not rows:
         return ""
     parts = []
@@ -121,20 +121,20 @@ def _number_up(service: schema.Service, *, is_in_deploy: bool) -> Iterator[Probl
 
 def _shifted_traffic(service: schema.Service) -> Iterator[Problem]:
     name = service["name"]
-    for row in service.get("ejected", ()):
+    for row in service["ejected"]:
         server = f"{name}/{row['server']}"
         text = f"{server}: {row['error_ratio']:.0%} of its responses were errors"
         yield Problem(kinds.EJECTED, server, text, for_s=row["for_s"], node=row["server"])
-    if ignored := service.get("checks_ignored"):
+    if ignored := service["checks_ignored"]:
         text = f"{name}: too few servers are healthy, so health checks are ignored for {counted(ignored, 'server')}"
         yield Problem(kinds.CHECKS_IGNORED, name, text)
-    if (zone := service.get("zone")) and zone["spilled_ratio"] > 0:
+    if (zone := service["zone"]) and zone["spilled_ratio"] > 0:
         text = f"{name}: zone {zone['name']} is at {zone['serving_ratio']:.0%} capacity"
         yield Problem(kinds.SPILLED, name, f"{text}; {zone['spilled_ratio']:.0%} of requests go to other zones")
 
 
 def of_other_backends(status: schema.Facts) -> Iterator[Problem]:
-    for row in status.get("other_backends", ()):
+    for row in status["other_backends"]:
         if row["down"]:
             text = f"{row['name']} has no healthy server ({row['failed'][0]}: {row['down_reason']})"
             yield Problem(kinds.BACKEND_DOWN, row["name"], text, names=tuple(row["failed"]))
@@ -142,7 +142,7 @@ def of_other_backends(status: schema.Facts) -> Iterator[Problem]:
 
 def of_logins(status: schema.Facts) -> Iterator[Problem]:
     for service in status["services"]:
-        if auth_server := service.get("missing_auth_server"):
+        if auth_server := service["missing_auth_server"]:
             text = f"{service['name']}: there is no service {auth_server} for its login"
             remedy = "start the auth server, or correct forward_auth.service"
             yield Problem(kinds.NO_AUTH_SERVER, service["name"], f"{text}: {remedy}")
@@ -150,21 +150,21 @@ def of_logins(status: schema.Facts) -> Iterator[Problem]:
 
 def of_responses(status: schema.Facts) -> Iterator[Problem]:
     for service in status["services"]:
-        if degraded := service.get("degraded"):
+        if degraded := service["degraded"]:
             text = f"{service['name']}: more than {degraded['limit'] * 100:g}% of its requests get a 5xx response"
-            if service.get("overloaded"):
-                text += f", and it is probably overloaded: {wording.limit_connections(service.get('server_maxconn'))}"
+            if service["overloaded"]:
+                text += f", and it is probably overloaded: {wording.limit_connections(service['server_maxconn'])}"
             yield Problem(kinds.DEGRADED, service["name"], text, detail=f"{degraded['error_ratio']:.0%}")
 
 
 def of_releases(status: schema.Facts) -> Iterator[Problem]:
-    for deploy in status.get("deploys", ()):
+    for deploy in status["deploys"]:
         if deploy["abandoned"]:
             version = "new" if deploy["phase"] in ("switched", "kept") else "old"
             text = f"{deploy['name']}: the {version} version serves, and both still run: run {advice.DEPLOY} again"
             yield Problem(kinds.UNFINISHED, deploy["name"], text)
     for service in status["services"]:
-        if row := service.get("rollback"):
+        if row := service["rollback"]:
             text = (
                 f"{service['name']} failed {row['errors']} of {row['requests']} requests, {wording.canary_of(service)} "
                 f"{row['main_errors']} of {row['main_requests']}: change its servers or canary_percent to try again"

@@ -71,14 +71,14 @@ def _good_health(rows: Sequence[schema.Service], *, are_checks_pending: bool) ->
         return {"text": "no services yet", "mood": "waiting"}
     if are_checks_pending:
         return {"text": "health checks pending", "mood": "waiting"}
-    if closed := [service["name"] for service in rows if service.get("maintenance")]:
+    if closed := [service["name"] for service in rows if service["maintenance"]]:
         subject = f"{len(closed)} services" if closed[1:] else f"service {closed[0]}"
         return {"text": f"{subject} in maintenance", "mood": "out"}
     return {"text": "healthy", "mood": "good"}
 
 
 def _good_sync(status: schema.Facts) -> schema.Headline:
-    if status["plan"]["action"] != "nothing" or status.get("changed_files"):
+    if status["plan"]["action"] != "nothing" or status["changed_files"]:
         return {"text": "applying changes", "mood": "waiting"}
     return {"text": "in sync", "mood": "good"}
 
