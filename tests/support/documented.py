@@ -72,7 +72,7 @@ NOT_RUN: Final[Mapping[str, tuple[str, ...]]] = {
     ),
     "takes half an hour; tests/bench/test_smoke.py runs a short one": (
         "make bench",
-        "make bench SCENARIO=deploy,idle BENCH_RELEASE=a6818b60",
+        "make bench SCENARIO=services,lists BENCH_RELEASE=a6818b60",
     ),
     "takes half an hour; tests/faults/test_soak.py runs a short one": ("make soak MINUTES=30",),
     "needs a container engine; tests/e2e does the same with one": (
