@@ -87,9 +87,17 @@ def test_error_has_the_line_in_the_whole_file(mistake, newline):
 
 def test_included_file_sees_the_names_of_its_loop_in_each_piece():
     part = Part("part", BACKENDS + "{{ n }}\n", "part")
-    assert cut(part.source).pieces
+    assert cut(part.name, part.source).pieces
     template = Template("t.j2", '{% for n in (1, 2) %}{% include "part" %}{% endfor %}', (part,))
     assert [line for line in rendered(template, GIVEN).split("\n") if line.isdecimal()] == ["1", "2"]
+
+
+def test_error_names_the_first_of_equal_pieces():
+    broken = BACKENDS + "{{ missing }}\n" + BACKENDS
+    parts = Part("live", broken + broken, "live"), Part("staging", broken, "staging")
+    template = Template("t.j2", '{% include "live" %}{% include "staging" %}', parts)
+    with pytest.raises(TemplateError, match=f"^live:{LINES_OF_BACKENDS + 1}: "):
+        rendered(template, GIVEN)
 
 
 def test_obstacle_has_the_line_in_the_whole_file():

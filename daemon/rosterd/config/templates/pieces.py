@@ -12,6 +12,7 @@ The line at a cut alone decides whether there is one, so an edit elsewhere moves
 """
 
 import re
+from collections import Counter
 from collections.abc import Iterator
 from hashlib import blake2b
 from itertools import pairwise
@@ -34,7 +35,7 @@ _OUTLINE: Final = re.compile(
 
 class Piece(NamedTuple):
     name: str
-    """Depends on the source alone."""
+    """Unique in a template. An edit elsewhere does not change it."""
     source: str
     lines_above: int
 
@@ -46,16 +47,18 @@ class Cut(NamedTuple):
     pieces: tuple[Piece, ...]
 
 
-def cut(source: str) -> Cut:
+def cut(file: str, source: str) -> Cut:
     starts = [] if _INHERITS.search(source) else list(_starts_of_pieces(source))
     if not starts:
         return Cut(source, ())
     head = source[: starts[0]]
     lines_above = _line_count(head)
     pieces = []
+    repeats = Counter[str]()
     for start, end in pairwise((*starts, len(source))):
         text = source[start:end]
-        digest = blake2b(text.encode("utf-8", "surrogatepass"), digest_size=16)
+        repeats[text] += 1
+        digest = blake2b(ascii((file, repeats[text], text)).encode(), digest_size=16)
         pieces.append(Piece(PIECE_PREFIX + digest.hexdigest(), text, lines_above))
         lines_above += _line_count(text)
     includes = "".join(f'{{% include "{piece.name}" %}}' for piece in pieces)

@@ -397,7 +397,7 @@ def _parsed(template: Template) -> dict[str, _File]:
 
 def _custom_file(part: Part, source: str) -> dict[str, _File]:
     """Return a user's file as its head and its pieces; whole if they do not parse, which also finds a mistake."""
-    head, pieces = cut(source)
+    head, pieces = cut(part.name, source)
     if pieces:
         with suppress(TemplateSyntaxError):
             files = {part.name: _File(part.label, _custom_version(part.name, head))}
