@@ -166,7 +166,7 @@ class PolicyInput:
     - `answered`: each (service, server) that has ever passed its check; None if that is unknown.
 
     `history` and `answered` follow from earlier decisions, so a change of these alone requires no new decision.
-    A change of `down_since` requires one only while the guard is engaged.
+    A change of `down_since` requires one only while the guard is engaged, or a service is full.
     """
 
     served: ServersByBackend

@@ -2,6 +2,7 @@
 
 A server that works keeps its place. A drained or dead one gives way to a ready member. Only a server has a health
 check, so a member that has given way is tried again after a pause, in the place of another one that does not work.
+While another server works, a dead one first has a moment to recover, since its sticky clients would move for good.
 """
 
 import math
@@ -19,11 +20,15 @@ from rosterd.settings import PolicySettings
 PAUSE_S: Final = 10.0
 """Dead members must not take turns at every check, and one that has recovered must not wait long."""
 
+RECOVERY_S: Final = 10.0
+"""Enough for the restart of an application."""
+
 
 class _Rank(IntEnum):
     """Who gets a place first."""
 
     WORKING = auto()
+    RECOVERING = auto()
     RETURNING = auto()
     """A ready member at an endpoint that was healthy before."""
     NEW = auto()
@@ -65,20 +70,35 @@ class Maximum:
         if len(candidates) <= free:
             return candidates, []
         ranks = {each.server.name: self._rank(each.server) for each in candidates}
+        recovers_until = self._recovering([each.server for each in candidates], ranks)
+        ranks |= dict.fromkeys(recovers_until, _Rank.RECOVERING)
         ranked = sorted((each.server for each in candidates), key=lambda each: (ranks[each.name], *self._turn(each)))
         inside = {each.name for each in ranked[:free]}
         surplus = sorted(ranked[free:], key=lambda each: each.name)
         if self.others.number and any(ranks[each.name] is _Rank.WORKING for each in surplus):
             raise NeedsFullDecision  # one of these may precede one of the others
         has_place_to_give = any(_Rank.DRAINED <= ranks[name] <= _Rank.NEVER_PASSED for name in inside)
+        next_place_at = min(recovers_until.values(), default=math.inf)
         left_out = [
-            self._exclusion(each, waits=has_place_to_give and ranks[each.name] is _Rank.PAUSING) for each in surplus
+            self._exclusion(each, next_place_at, waits=has_place_to_give and ranks[each.name] is _Rank.PAUSING)
+            for each in surplus
         ]
         return [each for each in candidates if each.server.name in inside], left_out
 
-    def _exclusion(self, server: Server, *, waits: bool) -> Exclusion:
+    def _recovering(self, servers: Sequence[Server], ranks: Mapping[str, _Rank]) -> dict[str, float]:
+        """Return until when each dead server keeps its place, for those that still do."""
+        dead = (each.name for each in servers if ranks[each.name] is _Rank.DEAD)
+        ends = {name: self.view.down_since.get((self.service, name), -math.inf) + RECOVERY_S for name in dead}
+        recovering = {name: end for name, end in ends.items() if self.now < end}
+        has_other = self.others.number or any(
+            ranks[each.name] is _Rank.WORKING and not may_give_way(self.service, each, self.view) for each in servers
+        )
+        return recovering if has_other else {}
+
+    def _exclusion(self, server: Server, next_place_at: float, *, waits: bool) -> Exclusion:
         full = Exclusion.service_full(self.service, server.name, self.max_servers)
-        return replace(full, until=self._gave_way_at(server) + PAUSE_S) if waits else full
+        until = min(next_place_at, self._gave_way_at(server) + PAUSE_S if waits else math.inf)
+        return full if math.isinf(until) else replace(full, until=until)
 
     def _rank(self, server: Server) -> _Rank:
         if server.name in self.view.served.get(self.service, ()):
@@ -91,8 +111,9 @@ class Maximum:
         return _Rank.RETURNING if was_healthy else _Rank.NEW
 
     def _rank_of_served(self, server: Server) -> _Rank:
-        has_manual_state = (self.service, server.name) in self.view.manual_states
-        if has_manual_state and not self.limits.stable_addresses:
+        key = self.service, server.name
+        has_manual_state = key in self.view.manual_states
+        if has_manual_state and (key in self.view.zeroed or not self.limits.stable_addresses):
             return _Rank.WORKING  # the state would end with the server, and the member would come back as ready
         if has_manual_state or not server.weight:
             return _Rank.DRAINED

@@ -8,7 +8,7 @@ import pytest
 from rosterd.model import AdminState
 from rosterd.policy import Decision, PolicyInput, decide
 from rosterd.policy.inputs import EndpointUse
-from rosterd.policy.maximum import PAUSE_S
+from rosterd.policy.maximum import PAUSE_S, RECOVERY_S
 from rosterd.settings import PolicySettings, ServiceSettings
 from testbed.members import record, table_of
 from tests.support.deciding import HOLD, LIMITS, NODES, VIEW, Balancer, names, web
@@ -146,6 +146,32 @@ class TestGivingWay:
         view = replace(VIEW, served=lines, manual_states={("nodes", "web-1"): AdminState.MAINT})
         limits = PolicySettings(stable_addresses=is_stable)
         assert names(decide(table_of(web(1), web(2)), (ONE,), view, limits, 1)) == [served]
+
+    def test_server_with_a_weight_of_0_from_a_script_keeps_its_place(self) -> None:
+        """The script's next weight needs that server."""
+        lines = decide(table_of(web(1)), (ONE,), VIEW, LIMITS, 0).lines
+        key = "nodes", "web-1"
+        view = replace(VIEW, served=lines, manual_states={key: AdminState.DRAIN}, zeroed=frozenset({key}))
+        assert names(decide(table_of(web(1), web(2)), (ONE,), view, LIMITS, 1)) == ["web-1"]
+
+    @pytest.mark.parametrize(
+        ("dead", "down_for_s", "served", "review_at"),
+        [
+            pytest.param("1", 4, "123", 5 + RECOVERY_S, id="a restart"),
+            pytest.param("1", RECOVERY_S, "234", None, id="too long"),
+            pytest.param("123", 0, "145", None, id="an outage"),
+        ],
+    )
+    def test_dead_server_may_recover_while_another_works(self, dead, down_for_s, served, review_at) -> None:
+        lines = decide(table_of(web(1), web(2), web(3)), (THREE,), VIEW, LIMITS, 0).lines
+        view = replace(
+            VIEW,
+            served=lines,
+            answering={("nodes", f"web-{number}"): number not in dead for number in "123"},
+            down_since={("nodes", f"web-{number}"): 5 for number in dead},
+        )
+        decision = decide(table_of(*map(web, range(1, 6))), (THREE,), view, LIMITS, 5 + down_for_s)
+        assert (names(decision), decision.review_at) == ([f"web-{number}" for number in served], review_at)
 
 
 class TestNeverAnswered:

@@ -86,6 +86,8 @@ class Outcome:
         if view.damped_until or decision.last_resort_holds or decision.guard:
             return (view.answering, view.down_since) == (self.view.answering, self.view.down_since)
         changed = changed_keys(self.view.answering, view.answering) if decision.held or decision.left_out else ()
+        if decision.left_out:
+            changed = changed_keys(self.view.down_since, view.down_since).union(changed)
         return not any(
             name in decision.holds.get(service, ()) or service in decision.left_out for service, name in changed
         )
