@@ -51,6 +51,11 @@ KNOWN = ON_REAL_PROCESSES | {
         Step(6, ("tool", DENY, "10.0.0.2", "")),
         Step(6, ("tool", DENY, "10.0.0.2", None)),
     ],
+    "a rejected content with a banned address does not end that ban": [
+        Step(0, ("tool", DENY, "10.0.0.4", "")),
+        Step(6, ("spoil",)),
+        Step(11, ("rename", DENY, "10.0.0.3", "")),
+    ],
     "a new version has the tool's latest entry": [
         Step(0, ("rename", PLANS, "u", None)),
         Step(8, ("rename", PLANS, "u", "1")),

@@ -50,6 +50,7 @@ class FollowedList:
         self._added_again: set[bytes] = set()
         self._restored: set[bytes] = set()
         self._overruled_at: dict[bytes, float] = {}
+        self._is_edit_stuck = False
 
     @classmethod
     async def begin(
@@ -143,9 +144,11 @@ class FollowedList:
         except Unfit as error:
             self.obstacle = str(error)
             return
-        judge = partial(self.ledger.after_edit, self.edit.changes, edit.changes, [each for _, each in self._looks])
+        looks = [each for _, each in self._looks]
+        judge = partial(self.ledger.after_edit, self.edit.changes, edit.changes, looks, was_stuck=self._is_edit_stuck)
         self.ledger = await in_thread(len(edit.changes) + len(self.ledger.words), judge)
         self.on_disk, self.edit = content, edit
+        self._is_edit_stuck = False
         self._note_overruled()
 
     # --- writing ---------------------------------------------------------------------------------------------------
@@ -183,8 +186,9 @@ class FollowedList:
     async def mend(self, session: Session, *, is_edit_stuck: bool) -> None:
         """Make the corrections that no edit brings, just after a look. A rejected or emptied content is stuck."""
         live = replace(self.live, session=session)
+        self._is_edit_stuck = is_edit_stuck
         await self._drop_doubled(live)
-        await self._end_overruled(live, is_edit_stuck=is_edit_stuck)
+        await self._end_overruled(live)
 
     async def _drop_doubled(self, live: LiveList) -> None:
         """Take back the entries that we have restored and their tool has added again, as after a reboot.
@@ -197,11 +201,11 @@ class FollowedList:
             self._restored -= doubled
             self.shown = _UNKNOWN
 
-    async def _end_overruled(self, live: LiveList, *, is_edit_stuck: bool) -> None:
+    async def _end_overruled(self, live: LiveList) -> None:
         """Give the file's values back to the keys whose words do not stand, unless an edit is about to."""
         now = self._clock()
         due = {key for key, since in self._overruled_at.items() if now >= since + RETURNS_AFTER_S}
-        overruled = self.ledger.lifted if is_edit_stuck else apart_from(self.ledger.overruled, self.edit.changes)
+        overruled = self.ledger.lifted if self._is_edit_stuck else apart_from(self.ledger.overruled, self.edit.changes)
         if returning := {key: value for key, value in overruled.items() if key in due}:
             await live.send(returning)
             self.start_from(self.ledger.with_returned(returning))

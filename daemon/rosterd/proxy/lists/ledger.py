@@ -6,6 +6,7 @@ A *word* is a tool's last command for a key: an `add`, a `set` or a `del`.
 |---|---|
 | the file changes that key, or loses it | the file's entry |
 | the file follows the word, and takes that back before it has gone in | the file's entry |
+| only a content that HAProxy rejects has followed the word | the word |
 | the word comes while an edit of that key waits to be sent | the word |
 | the word is a `del`, and both the tool and the file have added the key (it is *shared*) | the file's entry again |
 | the word is a `del`, and the file has the key only from the tool's own save | the word |
@@ -88,10 +89,13 @@ class Ledger:
                 words[key] = word
         return Ledger(words, frozenset(shared - self.saved), self.saved, self.taken_back - spoken)
 
-    def after_edit(self, before: Changes, pending: Changes, looks: Sequence[Ledger]) -> Ledger:
+    def after_edit(
+        self, before: Changes, pending: Changes, looks: Sequence[Ledger], *, was_stuck: bool = False
+    ) -> Ledger:
         """Return the ledger once the changes that wait have turned from `before` into `pending`.
 
         `looks` are the ledgers from just before the edit until this one. A tool may have saved any of them.
+        `was_stuck` says that `before` could not have gone in.
         """
         spoken = {key: word for look in looks for key, word in look.words.items()}
         if not (spoken or self):
@@ -116,7 +120,7 @@ class Ledger:
             words={key: word for key, word in words.items() if not word.is_void},
             shared=(self.shared | shared) - undone,
             saved=(self.saved | saved) - shared - undone,
-            taken_back=(self.taken_back - edited) | followed,
+            taken_back=(self.taken_back - edited).union(() if was_stuck else followed),
         )
 
     def has(self, key: bytes, value: bytes | None) -> bool:
