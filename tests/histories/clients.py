@@ -42,6 +42,8 @@ class Client:
     cookie: str = ""
     home: str = ""
     """The machine to which its cookie or its entry in a stick table leads."""
+    moved_from: str = ""
+    """Its home until its last request. After a reload, the old worker's table may arrive later, and lead back there."""
 
     @classmethod
     def new(cls):
@@ -116,10 +118,13 @@ class Traffic:
         self.running.append(request)
         await exchange(self._listener, request, client, str(lasts_s), asyncio.Event())
         self.running.remove(request)
+        if request.reached and request.reached == client.moved_from:
+            request.home = client.moved_from
         self.requests.append(request)
         if not request.reached:
             await asyncio.sleep(lasts_s)
         elif not (client.home and client.cookie):  # a client keeps its first cookie, but a table follows it
+            client.moved_from = "" if request.reached == request.home else client.home
             client.home = request.reached
 
 
