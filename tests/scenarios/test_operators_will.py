@@ -158,7 +158,7 @@ def test_former_primary_returns_as_down_beside_a_backup(site, way):
         site.restart_daemon()
         if way == "no backup":
             backup.kill()
-            site.daemon.wait_event("service.down")
+            site.daemon.wait_event("problem.raised", kind="down")
         returned = site.add_web_agent(primary.server, name="returned")
         if way != "no backup":
             site.until(lambda: (each := site.running_server("returned")) and each.checked and each.rising, "its check")
