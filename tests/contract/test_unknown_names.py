@@ -14,23 +14,31 @@ TEXT = """defaults
 listen other
     bind 127.0.0.1:1
     server nosuch 127.0.0.1:2
-listen nodes
-    bind 127.0.0.1:3
-    {}
+{section} nodes
+    mode http
+    {line}
+{rest}
 """
 
 
 @pytest.mark.parametrize(
-    "line",
+    ("section", "line", "rest"),
     [
-        "use_backend nosuch",
-        "default_backend nosuch",
-        "stick on src table nosuch",
-        "server a 127.0.0.1:4 resolvers nosuch",
+        ("listen", "use_backend nosuch", "bind 127.0.0.1:3"),
+        ("frontend", "use_backend nosuch", "bind 127.0.0.1:3"),
+        ("listen", "default_backend nosuch", "bind 127.0.0.1:3"),
+        ("listen", "stick on src table nosuch", "bind 127.0.0.1:3"),
+        ("backend", "stick on src table nosuch", ""),
+        ("frontend", "http-request track-sc0 src table nosuch", "bind 127.0.0.1:3"),
+        ("backend", "http-request deny if { sc_http_req_rate(0,nosuch) gt 1 }", ""),
+        ("backend", "stick-table type ip size 1k peers nosuch", ""),
+        ("listen", "server a 127.0.0.1:4 resolvers nosuch", "bind 127.0.0.1:3"),
+        ("backend", "server a 127.0.0.1:4 resolvers nosuch", ""),
+        ("defaults", "default-server resolvers nosuch", "backend app\nserver a 127.0.0.1:4"),
     ],
 )
-def test_unknown_name_has_its_line_and_its_cause(tmp_path, line):
-    text, path = TEXT.format(line), tmp_path / "haproxy.cfg"
+def test_unknown_name_has_its_line_and_its_cause(tmp_path, section, line, rest):
+    text, path = TEXT.format(section=section, line=line, rest=rest), tmp_path / "haproxy.cfg"
     path.write_text(text)
     output = subprocess.run([BINARY, "-c", "-f", path], capture_output=True, text=True, check=False).stderr
     message = "\n".join(each for each in output.splitlines() if "ALERT" in each)

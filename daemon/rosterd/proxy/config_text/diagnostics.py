@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Sequence
-from itertools import pairwise
+from itertools import chain, pairwise
 
 from rosterd.escaping import without_hashes
 from rosterd.proxy.config_text.lines import lines_with, may_be_named
@@ -19,8 +19,8 @@ _UNRESOLVED = "could not resolve address"
 
 
 _UNKNOWN_NAME = re.compile(
-    r"[Pp]roxy '(?P<proxy>[^']+)'[^\n]*?: unable to find (?:required )?"
-    r"(?P<kind>use_backend|default_backend|stick-table|resolvers):? '(?P<name>[^']+)'"
+    r"(?:[Pp]roxy|backend|frontend) '(?P<proxy>[^']+)'[^\n]*?: unable to find (?:required |sync |stick-)?"
+    r"(?P<keyword>use_backend|default_backend|table|resolvers|peers):? '(?P<name>[^']+)'"
 )
 
 
@@ -28,11 +28,12 @@ def with_places(message: str, path: str, text: str) -> str:
     """Return the message with [path:number] before each error about an unknown name, for which HAProxy has no line."""
 
     def placed(found: re.Match[str]) -> str:
-        keyword = found["kind"].removeprefix("stick-")
-        for line in lines_with(text, keyword):
-            if (keyword, found["name"]) in pairwise(line.words) and may_be_named(line.section.name, found["proxy"]):
-                return f"[{path}:{line.number}] : {found[0]}"
-        return found[0]
+        keyword = found["keyword"]
+        lines = [line for line in lines_with(text, keyword) if (keyword, found["name"]) in pairwise(line.words)]
+        own = (line for line in lines if may_be_named(line.section.name, found["proxy"]))
+        inherited = (line for line in lines if line.section.keyword == "defaults")
+        line = next(chain(own, inherited), None)
+        return f"[{path}:{line.number}] : {found[0]}" if line else found[0]
 
     return _UNKNOWN_NAME.sub(placed, message, count=MAX_LINES)
 

@@ -35,6 +35,7 @@ _NUMBER: Final = re.compile(r"\d{1,6}[a-z]{0,2}")
 _CAUSES: Final = (
     *("unknown keyword", "could not resolve address", "unable to find required use_backend", "stats-file", "Lua"),
     *("unable to find required default_backend", "unable to find required resolvers", "unable to find stick-table"),
+    *("unable to find table", "unable to find sync peers"),
     *("cannot bind", "Address already in use", "Cannot assign requested address", "failed to open"),
     *("No such file or directory", "Permission denied", "Too many open files", "Cannot allocate memory"),
     *("Cannot chroot", "Cannot set uid", "Cannot set gid", "Cannot raise FD limit", "Cannot create pidfile"),
