@@ -59,6 +59,9 @@ class Series:
     def add(self, event: Json) -> None:
         self.steps.append(event)
         if move := _move(event):
+            if move == "joined" and event["member"] in self.members("left") - self.members("joined"):
+                self.members("left").remove(event["member"])
+                move = "returned"
             for undone in {"drained": ["returned"], "returned": ["drained"]}.get(move, ()):
                 self.members(undone).discard(event["member"])
             self.members(move).add(event["member"])

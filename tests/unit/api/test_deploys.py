@@ -64,8 +64,20 @@ def test_deploy_keeps_its_key_while_it_goes_on() -> None:
             Log().join(NEW).change_role("app-1", "spare", "app", "added at 10.0.0.1 port 80"),
             ["app: 3 servers joined, 1 changed role"],
         ),
+        (Log().leave(OLD).join(OLD), ["app: 3 servers back in service"]),
     ],
-    ids=["rolled back", "one", "twice", "after the start", "in place", "far apart", "two services", "out", "in"],
+    ids=[
+        "rolled back",
+        "one",
+        "twice",
+        "after the start",
+        "in place",
+        "far apart",
+        "two services",
+        "out",
+        "in",
+        "back",
+    ],
 )
 def test_line_says_what_became_of_the_servers(log: Log, expected: Sequence[str]) -> None:
     assert texts(log) == expected

@@ -305,3 +305,10 @@ def test_page_with_some_of_the_servers_has_the_verdict_of_all() -> None:
 def test_rejected_attempt_is_not_shown_as_a_reload(error: str, ending: str) -> None:
     status = quiet() | {"last_reload": {"age_s": 2, "reasons": [], "error": error}}
     assert dict(details_of(status))["Reloads"].endswith(ending)
+
+
+def test_outage_names_the_dead_servers_before_one_that_is_out_on_purpose() -> None:
+    out = server("web-1", state="maint", manual_state="maint")
+    status = judged(quiet(service("nodes", out, server("web-2", up=False))))
+    text = status["problems"][0]["text"]
+    assert text.index("web-2") < text.index("web-1")

@@ -82,7 +82,11 @@ def _why_none_is_up(service: schema.Service) -> str:
         return "has no servers"
     if states["drain"] + states["maint"] == states.total():
         return f"has no server in use: {manual or 'all are drained or in maintenance'}"
-    return f"has no healthy server in use: {manual}" if manual else "has no healthy server"
+    if not manual:
+        return "has no healthy server"
+    down = [row["name"] for row in service["servers"] if wording.state_of(row)[0] == "down"]
+    cause = f"{first_few(down, MAX_NAMED)} {'are' if down[1:] else 'is'} down, and " if down else ""
+    return f"has no healthy server in use: {cause}{manual}"
 
 
 def _manual_states(service: schema.Service) -> str:
