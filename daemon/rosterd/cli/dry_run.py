@@ -109,7 +109,7 @@ if TYPE_CHECKING:
     from rosterd.api.schema import DryRun
 
 _NO_STATUS: Final = cast("schema.Status", {})
-"""The status without a daemon. So the fields at the top of a status are read with `get` here."""
+"""The status without a daemon. Fields are read with `get`, since an upgrade runs `plan` beside a daemon of any age."""
 
 
 def _warn_of_old_name(name: OldName) -> None:
@@ -178,8 +178,8 @@ def with_shares(
     for service, plain in zip(revision.weighted, desired.backends, strict=True):
         found = running.backends.get(service.name, {})
         row = shown.get(service.name)
-        zone = row["zone"] if row else None
-        order = tuple(map(tuple, zone["priorities"])) if zone else ()
+        zone = row.get("zone") if row else None
+        order = tuple(map(tuple, zone.get("priorities", ()))) if zone else ()
         facts = Facts(
             service,
             plain,
@@ -191,7 +191,7 @@ def with_shares(
             ports=revision.ports,
         )
         backend = weigh(facts, None, 0.0).backend if service.is_adjusted else plain
-        if service.slow_start_s or service.error_limit or (row and row["checks_ignored"]):
+        if service.slow_start_s or service.error_limit or (row and row.get("checks_ignored")):
             known = {server["name"]: server for server in row["servers"]} if row else {}
             backend = backend.with_servers(dict(_as_they_run(plain, found, known)), ())
         backends.append(backend)
@@ -210,7 +210,7 @@ def _as_they_run(
         row = known.get(server.name)
         if seen is None or row is None:
             continue
-        if 0 < server.weight == row["weight"] and (seen.weight > 0 or row["weight_reason"]):
+        if 0 < server.weight == row["weight"] and (seen.weight > 0 or row.get("weight_reason")):
             yield server.name, server.with_weight(seen.weight)
 
 
@@ -318,7 +318,7 @@ def _refuse_harm(revision: ConfigRevision, table: Table, status: schema.Status) 
 
 def _applied_service(row: schema.Service) -> ServiceSettings | None:
     """Return as much of a service as decides about its members' servers; None if it has only static ones."""
-    routing: Mapping[str, Any] = row.get("routing") or {}  # an upgrade runs `check` beside a daemon of any age
+    routing: Mapping[str, Any] = row.get("routing") or {}  # an older daemon lacks some keys
     if "port" not in routing or not routing["match"]:
         return None
     keys: dict[str, Any] = {"name": row["name"], "match": routing["match"], "port": routing["port"]}
@@ -330,7 +330,7 @@ def _applied_service(row: schema.Service) -> ServiceSettings | None:
 
 def _beside_others(revision: ConfigRevision, table: Table, status: schema.Status) -> ConfigRevision:
     """Return the revision with the balancers of the table; a file of members does not say which one is this."""
-    closed = frozenset(each["name"] for each in status.get("services", ()) if each["maintenance"])
+    closed = frozenset(each["name"] for each in status.get("services", ()) if each.get("maintenance"))
     return revision.beside(_balancers(table, status)).closing(closed)
 
 
@@ -363,8 +363,8 @@ def _with_rollbacks(revision: ConfigRevision, status: schema.Status) -> ConfigRe
     """Return the revision without traffic for the canaries that the daemon withholds it from."""
     withheld = set()
     for row in status.get("services", ()):
-        rollback = row["rollback"]
-        routing = row["routing"]
+        rollback = row.get("rollback")
+        routing = row.get("routing")
         if rollback and routing and not routing["canary_percent"]:
             withheld.add((row["name"], rollback["percent"]))
     canaries = (each for each in revision.table.services if each.canary_rollback)
@@ -398,7 +398,7 @@ def _steering(revision: ConfigRevision, running: Running, status: schema.Status)
     """Return what the daemon has set for deploys and watches, which an edit leaves as it is."""
     aside = {}
     for service in status.get("services", ()):
-        for row in (row for row in service["servers"] if row["weight_reason"] == "deploy"):
+        for row in (row for row in service["servers"] if row.get("weight_reason") == "deploy"):
             seen = running.backends.get(service["name"], {}).get(row["name"])
             is_in_maintenance = seen is not None and seen.state is AdminState.MAINT
             aside[service["name"], row["name"]] = AdminState.MAINT if is_in_maintenance else AdminState.DRAIN
@@ -492,12 +492,12 @@ def _members(
         lines = _served_lines(now)
         # A member that serves with an incomplete row (inherited, unseen, quarantined) is kept, as in the daemon.
         known = inherit({name for servers in lines.values() for name in servers}, _NOW)
-        damped_until = {member_of(row["server"]): _NOW + row["for_s"] for row in now["damped"]}
-        own = revision.listens_at(_addresses(now["agent"]["address"]))
+        damped_until = {member_of(row["server"]): _NOW + row["for_s"] for row in now.get("damped", [])}
+        own = revision.listens_at(_addresses(now["agent"].get("address")))
         records = records_in(answer, revision.settings.admin.listen, skipped.__setitem__)
         _warn_of_left_out(each for each in skipped.items() if each[0] not in known.entries)
         table = _table(known, records, revision.settings)
-        overridden = bool(now["guard_overridden"])
+        overridden = bool(now.get("guard_overridden"))
         view = replace(_view(lines), damped_until=damped_until, own=own, guard_overridden=overridden)
         view = replace(view, strictly_damped_until=damped_until)  # the status lacks a member that was admitted anyway
         view = replace(view, away=dict(_away_lines(now, table)), enabled=dict.fromkeys(_enabled(now), _NOW))
@@ -551,7 +551,7 @@ def _served_lines(answer: schema.Status) -> ServersByBackend:
 def _away_lines(status: schema.Status, table: Table) -> Iterator[tuple[ServerKey, Server]]:
     """Yield the lines that the daemon keeps for members that are away with a manual state."""
     for note in status.get("manual_notes", ()):
-        if row := note["in_haproxy"]:
+        if row := note.get("in_haproxy"):
             name = note["server"]
             entry = table.entry_of(note["server"])
             tags = entry.subject.tags if entry and isinstance(entry.subject, Member) else {}
@@ -572,7 +572,7 @@ def _away_lines(status: schema.Status, table: Table) -> Iterator[tuple[ServerKey
 def _enabled(status: schema.Status) -> Iterator[ServerKey]:
     """Yield the servers that the daemon holds like those of failed members, although theirs may have left."""
     for service in status["services"]:
-        held = (row for row in service["servers"] if row["kept"] in (ENABLED, OVERDUE))
+        held = (row for row in service["servers"] if row.get("kept") in (ENABLED, OVERDUE))
         yield from ((service["name"], row["name"]) for row in held)
 
 
@@ -603,7 +603,7 @@ def _decided(
     decision = decide(table, services.services, view, revision.settings.policy, _NOW)
     told = {name for error in services.errors for name in error.members}
     _warn_of_left_out(each for each in _left_out(table, decision, is_of_file=not status) if each[0] not in told)
-    before = [Backend(each["name"], (), each["check_interval_factor"]) for each in status.get("services", ())]
+    before = [Backend(each["name"], (), each.get("check_interval_factor", 1)) for each in status.get("services", ())]
     away = away_lines(decision, table, revision.ports, view)
     paced = revision.paced(with_away(decision.backends, away), before)
     pairs = zip(decision.backends, paced, strict=True)

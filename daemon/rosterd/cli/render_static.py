@@ -83,7 +83,7 @@ def _member_warnings(now: Present) -> Iterator[str]:
         yield from service_warnings(backend, now.revision.table.by_name[backend.service])
     for service in now.status.get("services", ()):
         for row in service["servers"]:
-            if row["kept"]:
+            if row.get("kept"):
                 yield f"{service['name']}/{row['name']} is only kept for now ({row['kept']}): check its line"
     addresses = {str(server.address) for backend in now.backends for server in backend.servers}
     for node in now.status.get("missing_nodes", ()):
