@@ -42,7 +42,7 @@ _FULL: Final = (
     f"the balancers' list has no room, so nothing was changed there. It takes {MAX_ENTRIES} states and weights of "
     f"nodes, and fewer beside many services in maintenance: end some that `{advice.STATUS}` names"
 )
-_NO_BALANCER: Final = (
+NO_BALANCER: Final = (
     f"warning: no agent has the tag role={BALANCER_ROLE}, so only the nodes' own tags can be changed: "
     "give each balancer's agent that tag"
 )
@@ -96,7 +96,7 @@ class NodeChange:
             needs_entry = any(isinstance(each, NotShown) for each in outcomes)
             await self._read(SETTLE_S if needs_entry else 2 * ANSWER_WITHIN_S)
             if needs_entry and not await self._cluster.balancers():
-                self._cluster.waiter.show(_NO_BALANCER)
+                self._cluster.waiter.show(NO_BALANCER)
             outcomes = [self._plan(each) if _may_need_entry(each) else each for each in outcomes]
         return await self._write([*outcomes, *ended.values()])
 

@@ -9,6 +9,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from rosterd.cli import app
+from rosterd.cli.node_changes import NO_BALANCER
 from testbed.serf_fake import FakeAgent, FakeMember
 
 STATES = {"drain": "drain", "maint": "maint", "ready": ""}
@@ -85,7 +86,7 @@ async def test_json_has_a_row_for_each_node(cluster: Cluster) -> None:
             {"node": "web1", "name": "web1-a1", "services": [], "done": False, "after_s": None, "problem": why},
         ],
     }
-    assert result.stderr == f"rosterd: {why}; on the node itself: serf tags -set state=drain\n"
+    assert result.stderr == f"{NO_BALANCER}\nrosterd: {why}; on the node itself: serf tags -set state=drain\n"
 
 
 async def test_error_for_a_node_without_a_handler_has_the_command_for_that_node(cluster: Cluster) -> None:
@@ -95,6 +96,7 @@ async def test_error_for_a_node_without_a_handler_has_the_command_for_that_node(
     assert result.exit_code == 10
     assert result.stdout == "web1 (web1-a1) is ready; as before\n"
     assert result.stderr == (
+        f"{NO_BALANCER}\n"
         "rosterd: web2 received the query but did not respond within 0.2 s: its agent has no handler for "
         "rosterd-state, or it failed; on the node itself: serf tags -delete state\n"
     )
