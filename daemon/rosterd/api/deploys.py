@@ -48,10 +48,10 @@ class Series:
             counts = {"joined and left again": len(joined)}
         elif len(joined) == len(left) and joined.isdisjoint(left):
             counts = {"replaced": len(joined)}
-        recast = self.members("changed role") - left
-        gone = left | recast
+        with_new_role = self.members("changed role") - left
+        gone = left | with_new_role
         counts |= {"back in service": len(returned - gone), "drained": len(self.members("drained") - gone)}
-        counts |= {"changed role": len(recast)}
+        counts |= {"changed role": len(with_new_role)}
         (verb, number), *others = (each for each in counts.items() if each[1])
         rest = "".join(f", {number} {verb}" for verb, number in others)
         return f"{self.services}: {counted(number, 'server')} {verb}{rest}"
@@ -59,7 +59,8 @@ class Series:
     def add(self, event: Json) -> None:
         self.steps.append(event)
         if move := _move(event):
-            if move == "joined" and event["member"] in self.members("left") - self.members("joined"):
+            was_there_before = event["member"] in self.members("left") - self.members("joined")
+            if move == "joined" and was_there_before:  # as after a restart of its agent
                 self.members("left").remove(event["member"])
                 move = "returned"
             for undone in {"drained": ["returned"], "returned": ["drained"]}.get(move, ()):
