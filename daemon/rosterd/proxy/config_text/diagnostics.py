@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Sequence
-from itertools import chain, pairwise
+from itertools import pairwise
 
 from rosterd.escaping import without_hashes
 from rosterd.proxy.config_text.lines import lines_with, may_be_named
@@ -31,8 +31,8 @@ def with_places(message: str, path: str, text: str) -> str:
         keyword = found["keyword"]
         lines = [line for line in lines_with(text, keyword) if (keyword, found["name"]) in pairwise(line.words)]
         own = (line for line in lines if may_be_named(line.section.name, found["proxy"]))
-        inherited = (line for line in lines if line.section.keyword == "defaults")
-        line = next(chain(own, inherited), None)
+        inherited = [line for line in lines if line.section.keyword == "defaults"]
+        line = next(own, inherited[0] if len(inherited) == 1 else None)  # of several, any may be the proxy's
         return f"[{path}:{line.number}] : {found[0]}" if line else found[0]
 
     return _UNKNOWN_NAME.sub(placed, message, count=MAX_LINES)
