@@ -3,6 +3,7 @@
 A server that works keeps its place. A drained or dead one gives way to a ready member. Only a server has a health
 check, so a member that has given way is tried again after a pause, in the place of another one that does not work.
 While another server works, a dead one first has a moment to recover, since its sticky clients would move for good.
+One to which a script has given weight 0 then keeps its place too, since the script's next weight needs that server.
 """
 
 import math
@@ -69,10 +70,14 @@ class Maximum:
         free = self.max_servers - self.others.number
         if len(candidates) <= free:
             return candidates, []
-        ranks = {each.server.name: self._rank(each.server) for each in candidates}
-        recovers_until = self._recovering([each.server for each in candidates], ranks)
-        ranks |= dict.fromkeys(recovers_until, _Rank.RECOVERING)
-        ranked = sorted((each.server for each in candidates), key=lambda each: (ranks[each.name], *self._turn(each)))
+        servers = [each.server for each in candidates]
+        ranks = {each.name: self._rank(each) for each in servers}
+        recovers_until: Mapping[str, float] = {}
+        if self._has_working(servers, ranks):
+            recovers_until = self._recovering(servers, ranks)
+            ranks |= dict.fromkeys(recovers_until, _Rank.RECOVERING)
+            ranks |= dict.fromkeys(self._zeroed(servers, ranks), _Rank.WORKING)
+        ranked = sorted(servers, key=lambda each: (ranks[each.name], *self._turn(each)))
         inside = {each.name for each in ranked[:free]}
         surplus = sorted(ranked[free:], key=lambda each: each.name)
         if self.others.number and any(ranks[each.name] is _Rank.WORKING for each in surplus):
@@ -85,15 +90,20 @@ class Maximum:
         ]
         return [each for each in candidates if each.server.name in inside], left_out
 
+    def _has_working(self, servers: Sequence[Server], ranks: Mapping[str, _Rank]) -> bool:
+        return bool(self.others.number) or any(
+            ranks[each.name] is _Rank.WORKING and not may_give_way(self.service, each, self.view) for each in servers
+        )
+
+    def _zeroed(self, servers: Sequence[Server], ranks: Mapping[str, _Rank]) -> list[str]:
+        drained = (each.name for each in servers if ranks[each.name] is _Rank.DRAINED)
+        return [name for name in drained if (self.service, name) in self.view.zeroed]
+
     def _recovering(self, servers: Sequence[Server], ranks: Mapping[str, _Rank]) -> dict[str, float]:
         """Return until when each dead server keeps its place, for those that still do."""
         dead = (each.name for each in servers if ranks[each.name] is _Rank.DEAD)
         ends = {name: self.view.down_since.get((self.service, name), -math.inf) + RECOVERY_S for name in dead}
-        recovering = {name: end for name, end in ends.items() if self.now < end}
-        has_other = self.others.number or any(
-            ranks[each.name] is _Rank.WORKING and not may_give_way(self.service, each, self.view) for each in servers
-        )
-        return recovering if has_other else {}
+        return {name: end for name, end in ends.items() if self.now < end}
 
     def _exclusion(self, server: Server, next_place_at: float, *, waits: bool) -> Exclusion:
         full = Exclusion.service_full(self.service, server.name, self.max_servers)
@@ -113,7 +123,7 @@ class Maximum:
     def _rank_of_served(self, server: Server) -> _Rank:
         key = self.service, server.name
         has_manual_state = key in self.view.manual_states
-        if has_manual_state and (key in self.view.zeroed or not self.limits.stable_addresses):
+        if has_manual_state and key not in self.view.zeroed and not self.limits.stable_addresses:
             return _Rank.WORKING  # the state would end with the server, and the member would come back as ready
         if has_manual_state or not server.weight:
             return _Rank.DRAINED

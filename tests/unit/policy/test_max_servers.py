@@ -147,12 +147,16 @@ class TestGivingWay:
         limits = PolicySettings(stable_addresses=is_stable)
         assert names(decide(table_of(web(1), web(2)), (ONE,), view, limits, 1)) == [served]
 
-    def test_server_with_a_weight_of_0_from_a_script_keeps_its_place(self) -> None:
-        """The script's next weight needs that server."""
-        lines = decide(table_of(web(1)), (ONE,), VIEW, LIMITS, 0).lines
-        key = "nodes", "web-1"
-        view = replace(VIEW, served=lines, manual_states={key: AdminState.DRAIN}, zeroed=frozenset({key}))
-        assert names(decide(table_of(web(1), web(2)), (ONE,), view, LIMITS, 1)) == ["web-1"]
+    @pytest.mark.parametrize("is_stable", [True, False])
+    @pytest.mark.parametrize(("zeroed", "has_spare_in"), [("1", False), ("12", False), ("123", True)])
+    def test_weight_0_from_a_script_keeps_the_place_while_another_server_works(self, zeroed, has_spare_in, is_stable):
+        """The script's next weight needs that server, but clients come first."""
+        lines = decide(table_of(web(1), web(2), web(3)), (THREE,), VIEW, LIMITS, 0).lines
+        keys = frozenset(("nodes", f"web-{number}") for number in zeroed)
+        view = replace(VIEW, served=lines, manual_states=dict.fromkeys(keys, AdminState.DRAIN), zeroed=keys)
+        limits = PolicySettings(stable_addresses=is_stable)
+        decision = decide(table_of(*map(web, range(1, 5))), (THREE,), view, limits, 1)
+        assert ("web-4" in names(decision), len(names(decision))) == (has_spare_in, 3)
 
     @pytest.mark.parametrize(
         ("dead", "down_for_s", "served", "review_at"),
