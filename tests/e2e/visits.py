@@ -78,7 +78,16 @@ async def traffic(cluster: ContainerCluster, path: str = NUMBERED) -> AsyncItera
     """Send requests meanwhile, and fail if a request failed."""
     async with load_of(cluster, path) as load:
         yield load
-    assert failures(load.samples, 0.0, float("inf")) == ()
+    assert failures(load.samples, 0.0, float("inf")) == (), await troubles(cluster, load)
+
+
+async def troubles(cluster: ContainerCluster, load: Load) -> str:
+    """Return the first failed requests, and the balancer's lines about such requests and about its servers."""
+    lost = [str(sample) for sample in load.samples if sample.failure is not None]
+    lines = (await cluster.output_of(await cluster.only("ha"))).splitlines()
+    ended_badly = [line for line in lines if '"GET ' in line and " ---- " not in line]
+    events = [line for line in lines if '"event": "server.' in line or '"event": "member.' in line]
+    return "\n".join((*lost[:30], *ended_badly[:30], *events[-60:]))
 
 
 @asynccontextmanager
