@@ -32,6 +32,7 @@ class Balancer:
         self.health_score = 0
         self.agent_answers = True
         self.history = EndpointHistory()
+        self.view = VIEW
         self._noted: ServersByBackend = {}
 
     def receives(self, now: float, *records: MemberRecord) -> Decision:
@@ -48,16 +49,16 @@ class Balancer:
             for name in servers
             if (entry := self.table.entry_of(name)) and entry.status is Status.ALIVE
         }
-        self.history = self.history.after(self._noted, lines, self.limits.max_hold_s, now)
+        self.history = self.history.after(self._noted, lines, self.limits.max_hold_s, now, self.view)
         self._noted = lines
-        view = PolicyInput(
+        self.view = PolicyInput(
             served=lines,
             answering={**answering, **self.answering},
             health_score=self.health_score,
             agent_answers=self.agent_answers,
             history=self.history.uses,
         )
-        self.decision = decide(self.table, self.services, view, self.limits, now)
+        self.decision = decide(self.table, self.services, self.view, self.limits, now)
         return self.decision
 
     def check_of(self, name: str, *, passes: bool) -> None:

@@ -36,6 +36,8 @@ class EndpointUse:
 
     name: str
     until: float = math.inf
+    was_dead: bool = False
+    """Whether its server was dead when it went."""
 
 
 EndpointUses: TypeAlias = Mapping[Place, tuple[EndpointUse, ...]]
@@ -57,9 +59,14 @@ class EndpointHistory:
     next_end: float = math.inf
 
     def after(
-        self, before: ServersByBackend, lines: ServersByBackend, max_hold_s: float, now: float
+        self,
+        before: ServersByBackend,
+        lines: ServersByBackend,
+        max_hold_s: float,
+        now: float,
+        view: PolicyInput | None = None,
     ) -> EndpointHistory:
-        """Return the history once `lines` are served; `before` are the lines of the last update.
+        """Return the history once `lines`, decided on `view`, are served; `before` are the lines of the last update.
 
         Only changed endpoints are visited, and those in `with_former` once `next_end` has passed.
         """
@@ -70,7 +77,8 @@ class EndpointHistory:
                 present = next((use.name for use in self.uses[place] if use.until == math.inf), "")
                 holders[place] = lines.get(place[0], {}).get(present)
         updated = {
-            place: _updated(self.uses.get(place, ()), holder, max_hold_s, now) for place, holder in holders.items()
+            place: _updated(self._with_deaths(place, view), holder, max_hold_s, now)
+            for place, holder in holders.items()
         }
         remembered = {place: uses for place, uses in updated.items() if uses}
         first_ends = {place: min(use.until for use in uses) for place, uses in remembered.items()}
@@ -83,6 +91,13 @@ class EndpointHistory:
         newest_first = sorted(uses, key=lambda place: max(each.until for each in uses[place]), reverse=True)
         kept = {place: uses[place] for place in newest_first[:MAX_PLACES]}
         return EndpointHistory(kept, frozenset(with_former.intersection(kept)), next_end)
+
+    def _with_deaths(self, place: Place, view: PolicyInput | None) -> tuple[EndpointUse, ...]:
+        """Return the uses of an endpoint, with the health of the member that has served there until now."""
+        return tuple(
+            replace(use, was_dead=view.is_dead(place[0], use.name)) if view and use.until == math.inf else use
+            for use in self.uses.get(place, ())
+        )
 
 
 def _changed_places(before: ServersByBackend, lines: ServersByBackend) -> Iterator[tuple[Place, Server | None]]:
@@ -104,7 +119,7 @@ def _updated(
     """Return the uses of one endpoint that `holder` has now. Those of other members expire after `max_hold_s`."""
     name = holder.name if holder else ""
     uses = tuple(
-        EndpointUse(each.name, math.inf if each.name == name else min(each.until, now + max_hold_s))
+        EndpointUse(name) if each.name == name else replace(each, until=min(each.until, now + max_hold_s))
         for each in known
         if each.name == name or each.until > now
     )
@@ -193,6 +208,10 @@ class PolicyInput:
     down_since: Mapping[ServerKey, float] = field(default_factory=dict, compare=False)
     history: EndpointUses = field(default_factory=dict, compare=False)
     answered: Container[ServerKey] | None = field(default=None, compare=False)
+
+    def is_dead(self, service: str, name: str) -> bool:
+        key = service, name
+        return self.answering.get(key) is False or key in self.unreachable
 
     def has_answered(self, service: str, name: str) -> bool:
         return self.answered is not None and (service, name) in self.answered

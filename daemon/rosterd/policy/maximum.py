@@ -1,7 +1,7 @@
 """The rule of `max_servers`, which keeps any number of members from overloading the balancer.
 
 A server that works keeps its place. A drained or dead one gives way to a ready member. Only a server has a health
-check, so a member that has given way is tried again after a pause, in the place of another one that does not work.
+check, so a member that was dead is tried again after a pause, in the place of another one that does not work.
 While another server works, a dead one first has a moment to recover, since its sticky clients would move for good.
 One to which a script has given weight 0 then keeps its place too, since the script's next weight needs that server.
 """
@@ -43,12 +43,7 @@ class _Rank(IntEnum):
 def may_give_way(service: str, server: Server, view: PolicyInput) -> bool:
     """Return whether a server is drained or dead."""
     key = service, server.name
-    return not server.weight or key in view.manual_states or _is_dead(service, server, view)
-
-
-def _is_dead(service: str, server: Server, view: PolicyInput) -> bool:
-    key = service, server.name
-    return view.answering.get(key) is False or key in view.unreachable
+    return not server.weight or key in view.manual_states or view.is_dead(*key)
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +102,7 @@ class Maximum:
 
     def _exclusion(self, server: Server, next_place_at: float, *, waits: bool) -> Exclusion:
         full = Exclusion.service_full(self.service, server.name, self.max_servers)
-        until = min(next_place_at, self._gave_way_at(server) + PAUSE_S if waits else math.inf)
+        until = min(next_place_at, self._pause_ends_at(server) if waits else math.inf)
         return full if math.isinf(until) else replace(full, until=until)
 
     def _rank(self, server: Server) -> _Rank:
@@ -115,7 +110,7 @@ class Maximum:
             return self._rank_of_served(server)
         if not server.weight or (self.service, server.name) in self.view.manual_states:
             return _Rank.NOT_READY
-        if self.now < self._gave_way_at(server) + PAUSE_S:
+        if self.now < self._pause_ends_at(server):
             return _Rank.PAUSING
         was_healthy = any(self.view.has_answered(self.service, each.name) for each in self._history(server))
         return _Rank.RETURNING if was_healthy else _Rank.NEW
@@ -129,11 +124,16 @@ class Maximum:
             return _Rank.DRAINED
         if self.view.has_never_passed(self.service, server.name):
             return _Rank.NEVER_PASSED
-        return _Rank.DEAD if _is_dead(self.service, server, self.view) else _Rank.WORKING
+        return _Rank.DEAD if self.view.is_dead(*key) else _Rank.WORKING
 
     def _turn(self, server: Server) -> tuple[float, float, str]:
         """Return a sort key within a rank: who has waited longest for a place, or else has been known longest."""
         return self._gave_way_at(server), self.entries[member_of(server.name)].since, server.name
+
+    def _pause_ends_at(self, server: Server) -> float:
+        """A member that was only drained has no pause: the one that took its place may be dead."""
+        was_dead = any(each.was_dead for each in self._history(server) if each.name == server.name)
+        return self._gave_way_at(server) + PAUSE_S if was_dead else -math.inf
 
     def _gave_way_at(self, server: Server) -> float:
         """Return when the member lost its server although it stayed; minus infinity if it has not."""

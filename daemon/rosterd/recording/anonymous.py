@@ -137,12 +137,12 @@ class _Anonymizer:
                 ("answering", "answered", "by_hand", "refused", "served", "decided"), (self._server, _same)
             ),
             **dict.fromkeys(("forgotten", "written_off", "down_since", "enabled"), (self._server, _same)),
-            **dict.fromkeys(("long_out", "unreachable"), (self._server, _same)),
+            **dict.fromkeys(("long_out", "unreachable", "zeroed"), (self._server, _same)),
             "members": (self._name, self._entry),
             "template_servers": (self._server, self._id),
             "serving_static": (self._server, lambda endpoint: endpoint and [self._address(endpoint[0]), endpoint[1]]),
             "tracked": (self._service, self._service),
-            "history": (self._place, lambda uses: [[self._name(name), until] for name, until in uses]),
+            "history": (self._place, lambda uses: [[self._name(name), *rest] for name, *rest in uses]),
             "why": (self._server, self._reason),
         }
         return rules.get(section)

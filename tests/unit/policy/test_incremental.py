@@ -59,7 +59,7 @@ class Balancer:
             for name in lines
         }
         self.answered |= {key for key, answers in answering.items() if answers}
-        self.history = self.history.after(self.view.served, served, LIMITS.max_hold_s, self.now)
+        self.history = self.history.after(self.view.served, served, LIMITS.max_hold_s, self.now, self.view)
         self.guard.record_checks({key: None for key, answers in answering.items() if not answers}, self.now)
         following = replace(
             self.view,

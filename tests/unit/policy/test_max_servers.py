@@ -136,6 +136,18 @@ class TestGivingWay:
         settled = balancer.decides(4 + PAUSE_S)
         assert (names(settled), settled.review_at) == (["web-1", "web-2", "web-3"], None)
 
+    @pytest.mark.parametrize("tags", [{"state": "drain"}, {"state": "maint"}, {"weight": "0"}])
+    def test_member_that_gave_way_while_healthy_replaces_a_dead_one_at_once(self, tags):
+        balancer = Balancer(ServiceSettings(name="nodes", min_servers=0, max_servers=1))
+        assert names(balancer.receives(0, web(1), web(2))) == ["web-1"]
+        assert names(balancer.receives(1, web(1, **tags), web(2))) == ["web-2"]
+        assert names(balancer.receives(2, web(1), web(2))) == ["web-2"]
+        balancer.check_of("web-2", passes=False)
+        assert names(balancer.decides(3)) == ["web-1"]
+        balancer.check_of("web-1", passes=False)
+        paused = balancer.decides(4)
+        assert (names(paused), paused.review_at) == (["web-1"], 4 + PAUSE_S)
+
     def test_server_of_a_failed_member_stays_while_it_works(self) -> None:
         decision = self.full().receives(2, web(1), web(2, "failed"), web(3), web(4))
         assert names(decision) == ["web-1", "web-2", "web-3"]

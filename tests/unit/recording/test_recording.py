@@ -4,15 +4,18 @@ import asyncio
 import json
 import os
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
 
 from rosterd.errors import RecordingError, SettingsError
+from rosterd.policy.inputs import EndpointUse
 from rosterd.recording.anonymous import anonymized
-from rosterd.recording.frames import Frame, FrameEncoder, TimedDecision, json_of
+from rosterd.recording.frames import Frame, FrameEncoder, TimedDecision, inputs_of, json_of
 from rosterd.recording.recorder import (
     MAX_WAITING,
     NAMES,
@@ -73,6 +76,25 @@ def test_replay_with_the_same_rules_has_the_same_decisions(frames: Sequence[Fram
     assert frames[-1]["set"]["members"].keys() == {"shop-2", "shop-3", "sh op"}
     again = replayed(frames_of(text_of(frames).splitlines(), "file"))
     assert (again.decisions, again.differences) == (len(frames), ())
+
+
+async def test_recording_keeps_a_weight_of_0_and_who_was_dead(tmp_path):
+    async with loop_beside_haproxy(tmp_path, ZONED) as loop:
+        await run_incident(loop)
+    outcome, now = loop.decisions[-1]
+    uses = EndpointUse("dead", now + 5, was_dead=True), EndpointUse("drained", now + 6), EndpointUse("shop-1")
+    history = {("nodes", ip_address("10.0.0.1"), 3000): uses}
+    view = replace(outcome.view, zeroed=frozenset({("nodes", "shop-1")}), history=history)
+    moment = TimedDecision(replace(outcome, view=view), json_of(ZONED), now, BEGIN.isoformat())
+    (frame,) = frames_of(text_of([FrameEncoder().frame(moment)]).splitlines(), "file")
+    read = inputs_of(frame["set"], now).view
+    assert (read.zeroed, read.history) == (view.zeroed, history)
+
+    (hidden,) = anonymized([frame], b"key")
+    read = inputs_of(hidden["set"], now).view
+    (hidden_uses,) = read.history.values()
+    assert [use.was_dead for use in hidden_uses] == [True, False, False]
+    assert [name for _, name in read.zeroed] == [hidden_uses[2].name]
 
 
 def test_replay_with_another_setting_shows_the_differences(frames: Sequence[Frame]) -> None:

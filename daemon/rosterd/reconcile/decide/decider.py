@@ -273,7 +273,9 @@ class Decider:
     def _update_history(self, max_hold_s: float, now: float) -> None:
         served = self._decisions.served
         if served is not self._served_in_history:
-            self._history = self._history.after(self._served_in_history, served, max_hold_s, now)
+            outcome = self._decisions.last_good_outcome
+            view = outcome.view if outcome else None
+            self._history = self._history.after(self._served_in_history, served, max_hold_s, now, view)
             self._served_in_history = served
 
     def _serving_static(self) -> StaticEndpoints:
