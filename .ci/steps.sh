@@ -103,13 +103,21 @@ clone_for_shipped_python() { # FOLDER
 
 # --- What has changed --------------------------------------------------------------------------------------------------
 
-# In a clone without the releases' history, every path counts as changed.
+# In a clone without the history, every path counts as changed.
 changed() { # PATH...
-    local release edited
-    if release=$(last_release) && edited=$(changes_since "$release" | edited_among "$@") && [ -z "$edited" ]; then
-        echo "ci: unchanged since $release: $*" | tee -a "$work/results"
+    local passed edited
+    if passed=$(last_passed) && edited=$(changes_since "$passed" | edited_among "$@") && [ -z "$edited" ]; then
+        echo "ci: unchanged since $passed: $*" | tee -a "$work/results"
         return 1
     fi
+}
+
+# Adds the tests to pytest's options in `left_out`, unless they or one of the paths have changed.
+only_for() { # PATH... -- TEST_FILE...
+    local paths=()
+    while [ "$1" != -- ]; do paths+=("$1") && shift; done
+    shift
+    changed "${paths[@]}" "$@" || left_out+=$(printf ' --ignore %s' "$@")
 }
 
 # Prints the changes of the working tree and of each commit, the newest first. A commit that only rewrites the syntax of
@@ -132,7 +140,8 @@ edited_among() { # PATH...
         is_watched($2) || is_watched($3) { print $NF }'
 }
 
-# The files in that folder are named after the commits of the releases.
-last_release() {
-    basename --suffix=.txt tests/compat/interfaces/*.txt | git rev-list --topo-order --max-count=1 --abbrev-commit --stdin
+# Prints the newest commit that is known to have passed: that of .ci/passed, or a release, after which those files are named.
+last_passed() {
+    { basename --suffix=.txt tests/compat/interfaces/*.txt; grep -sv '^#' .ci/passed || true; } |
+        git rev-list --topo-order --max-count=1 --abbrev-commit --stdin
 }

@@ -24,6 +24,7 @@ def test_ci_names_existing_paths() -> None:
     """A path that was renamed would never count as changed again."""
     script = (TREE / ".ci" / "run").read_text(encoding="utf-8")
     covered, tests = re.findall(r"if (?:! )?changed (.+); then", script), re.findall(r"tests/[\w/.{,}]+", script)
+    covered += re.findall(r"^only_for (.+) --", script, re.MULTILINE)
     assert covered
     assert tests
     subprocess.run(["bash", "-c", f"ls -d {' '.join(covered + tests)}"], cwd=TREE, check=True)

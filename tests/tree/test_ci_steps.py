@@ -61,6 +61,32 @@ def test_changes_count_from_the_last_release(tmp_path, then, expected):
     assert {file.stem for file in tmp_path.glob("*.ran")} == expected
 
 
+@pytest.mark.skipif(not shutil.which("git"), reason="needs git")
+@pytest.mark.parametrize(
+    ("passed", "expected"),
+    [
+        pytest.param("$(git rev-parse HEAD~1)", {"fourth"}, id="after the release"),
+        pytest.param("$(git rev-parse HEAD~3)", {"third", "fourth"}, id="before the release"),
+        pytest.param("0123abcd", {"second", "third", "fourth"}, id="unknown"),
+    ],
+)
+def test_changes_count_from_a_later_commit_that_has_passed(tmp_path, passed, expected):
+    note = f"mkdir .ci; printf '# a comment\\n%s\\n' {passed} >.ci/passed"
+    ask = "for path in second third fourth; do if changed $path; then touch $path.ran; fi; done"
+    run(tmp_path, f"{TWO_RELEASES}{note}\n{ask}")
+    assert {file.stem for file in tmp_path.glob("*.ran")} == expected
+
+
+@pytest.mark.skipif(not shutil.which("git"), reason="needs git")
+@pytest.mark.parametrize(
+    ("words", "expected"),
+    [("first -- second a", "x --ignore second --ignore a"), ("first third -- second", "x"), ("first -- a third", "x")],
+)
+def test_tests_are_left_out_unless_they_or_their_code_have_changed(tmp_path, words, expected):
+    run(tmp_path, f'{TWO_RELEASES}left_out=x\nonly_for {words}\nprintf %s "$left_out" >options')
+    assert (tmp_path / "options").read_text() == expected
+
+
 BEFORE_MOVES = """
 export GIT_AUTHOR_NAME=a GIT_AUTHOR_EMAIL=a@b GIT_COMMITTER_NAME=a GIT_COMMITTER_EMAIL=a@b
 save() { git add .; git commit -qm "${1:-Save}"; }
