@@ -140,7 +140,8 @@ edited_among() { # PATH...
         is_watched($2) || is_watched($3) { print $NF }'
 }
 
-# Prints the newest commit that is known to have passed: that of .ci/passed, or a release, after which those files are named.
+# Prints the newest commit that is known to have passed: that of .ci/passed, or a release.
+# The files in tests/compat/interfaces are named after the commits of the releases.
 last_passed() {
     { basename --suffix=.txt tests/compat/interfaces/*.txt; grep -sv '^#' .ci/passed || true; } |
         git rev-list --topo-order --max-count=1 --abbrev-commit --stdin

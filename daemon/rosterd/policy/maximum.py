@@ -131,7 +131,10 @@ class Maximum:
         return self._gave_way_at(server), self.entries[member_of(server.name)].since, server.name
 
     def _pause_ends_at(self, server: Server) -> float:
-        """A member that was only drained has no pause: the one that took its place may be dead."""
+        """Return when a member that was dead may be tried again.
+
+        One that was only drained has no pause, since the member that took its place may be dead.
+        """
         was_dead = any(each.was_dead for each in self._history(server) if each.name == server.name)
         return self._gave_way_at(server) + PAUSE_S if was_dead else -math.inf
 
