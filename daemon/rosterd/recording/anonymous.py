@@ -142,7 +142,8 @@ class _Anonymizer:
             "template_servers": (self._server, self._id),
             "serving_static": (self._server, lambda endpoint: endpoint and [self._address(endpoint[0]), endpoint[1]]),
             "tracked": (self._service, self._service),
-            "history": (self._place, lambda uses: [[self._name(name), *rest] for name, *rest in uses]),
+            "history": (self._place, lambda uses: [[self._name(name), until] for name, until in uses]),
+            "was_dead": (self._place, lambda names: list(map(self._name, names))),
             "why": (self._server, self._reason),
         }
         return rules.get(section)
