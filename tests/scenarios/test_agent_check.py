@@ -151,7 +151,8 @@ def test_server_with_an_agent_check_leaves_and_comes_back(checked: Checked) -> N
 
 def test_maintenance_by_the_agent_just_before_a_leave_is_not_manual(tmp_path) -> None:
     """No poll comes between the two. As a manual state, it would keep the machine out after its return."""
-    settings = {"proxy": {"observe_interval_s": 600}, "policy": {"stable_addresses": True}}
+    services = [{"name": "nodes", "min_servers": 0}]  # the agent takes both servers out, and the last would be kept
+    settings = {"proxy": {"observe_interval_s": 600}, "policy": {"stable_addresses": True}, "services": services}
     with running_agent() as agent, Balancer(tmp_path, settings) as balancer:
         mark = "    default-server check inter "
         balancer.edit_template(SHIPPED_SOURCE.replace(mark, AGENT_LINE.format(*agent.server_address) + mark))
