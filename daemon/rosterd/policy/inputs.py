@@ -24,6 +24,9 @@ from rosterd.settings import ServiceSettings
 MAX_NAMES: Final = 8
 MAX_PLACES: Final = 20_000
 
+DEAD_KNOWN_S: Final = 60.0
+"""A member that was dead is remembered at least this long, for its pause in a full service."""
+
 ServersByBackend: TypeAlias = Mapping[str, Mapping[str, Server]]
 
 Place: TypeAlias = tuple[str, Address, int]
@@ -38,6 +41,10 @@ class EndpointUse:
     until: float = math.inf
     was_dead: bool = False
     """Whether its server was dead when it went."""
+
+    def known_for_s(self, max_hold_s: float) -> float:
+        """Return how long the member is remembered after its server has gone."""
+        return max(max_hold_s, DEAD_KNOWN_S) if self.was_dead else max_hold_s
 
 
 EndpointUses: TypeAlias = Mapping[Place, tuple[EndpointUse, ...]]
@@ -119,7 +126,9 @@ def _updated(
     """Return the uses of one endpoint that `holder` has now. Those of other members expire after `max_hold_s`."""
     name = holder.name if holder else ""
     uses = tuple(
-        EndpointUse(name) if each.name == name else replace(each, until=min(each.until, now + max_hold_s))
+        EndpointUse(name)
+        if each.name == name
+        else replace(each, until=min(each.until, now + each.known_for_s(max_hold_s)))
         for each in known
         if each.name == name or each.until > now
     )

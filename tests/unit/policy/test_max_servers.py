@@ -1,5 +1,6 @@
 """The maximum number of servers of a service, and servers that never answered."""
 
+import math
 from dataclasses import replace
 from ipaddress import IPv4Address
 
@@ -7,8 +8,9 @@ import pytest
 
 from rosterd.model import AdminState
 from rosterd.policy import Decision, PolicyInput, decide
-from rosterd.policy.inputs import EndpointUse
-from rosterd.policy.maximum import PAUSE_S, RECOVERY_S
+from rosterd.policy.guard_memory import GuardMemory
+from rosterd.policy.inputs import EndpointHistory, EndpointUse
+from rosterd.policy.maximum import OUTAGE_PAUSE_S, PAUSE_S, RECOVERY_S, SCRIPTED_RECOVERY_S
 from rosterd.settings import PolicySettings, ServiceSettings
 from testbed.members import record, table_of
 from tests.support.deciding import HOLD, LIMITS, NODES, VIEW, Balancer, names, web
@@ -146,7 +148,7 @@ class TestGivingWay:
         assert names(balancer.decides(3)) == ["web-1"]
         balancer.check_of("web-1", passes=False)
         paused = balancer.decides(4)
-        assert (names(paused), paused.review_at) == (["web-1"], 4 + PAUSE_S)
+        assert (names(paused), paused.review_at) == (["web-1"], 4 + OUTAGE_PAUSE_S)
 
     def test_server_of_a_failed_member_stays_while_it_works(self) -> None:
         decision = self.full().receives(2, web(1), web(2, "failed"), web(3), web(4))
@@ -175,10 +177,11 @@ class TestGivingWay:
         [
             pytest.param("1", 4, "123", 5 + RECOVERY_S, id="a restart"),
             pytest.param("1", RECOVERY_S, "234", None, id="too long"),
-            pytest.param("123", 0, "145", None, id="an outage"),
+            pytest.param("123", 4, "123", 5 + RECOVERY_S, id="a short outage"),
+            pytest.param("123", RECOVERY_S, "145", None, id="a long outage"),
         ],
     )
-    def test_dead_server_may_recover_while_another_works(self, dead, down_for_s, served, review_at) -> None:
+    def test_dead_server_may_recover(self, dead, down_for_s, served, review_at) -> None:
         lines = decide(table_of(web(1), web(2), web(3)), (THREE,), VIEW, LIMITS, 0).lines
         view = replace(
             VIEW,
@@ -188,6 +191,82 @@ class TestGivingWay:
         )
         decision = decide(table_of(*map(web, range(1, 6))), (THREE,), view, LIMITS, 5 + down_for_s)
         assert (names(decision), decision.review_at) == ([f"web-{number}" for number in served], review_at)
+
+    def test_dead_server_of_a_failed_member_gives_way_at_once(self):
+        lines = decide(table_of(web(1)), (ONE,), VIEW, LIMITS, 0).lines
+        view = replace(VIEW, served=lines, answering=answering(failing=("web-1",)), down_since={("nodes", "web-1"): 5})
+        assert names(decide(table_of(web(1, "failed"), web(2)), (ONE,), view, LIMITS, 6)) == ["web-2"]
+
+    @pytest.mark.parametrize("is_stable", [True, False])
+    def test_dead_server_with_weight_0_from_a_script_gives_way_in_the_end(self, is_stable):
+        lines = decide(table_of(web(1), web(2), web(3)), (THREE,), VIEW, LIMITS, 0).lines
+        key = "nodes", "web-1"
+        view = replace(
+            VIEW,
+            served=lines,
+            answering=answering("web-2", "web-3", failing=("web-1",)),
+            down_since={key: 5},
+            manual_states={key: AdminState.DRAIN},
+            zeroed=frozenset({key}),
+        )
+        table, limits = table_of(*map(web, range(1, 5))), PolicySettings(stable_addresses=is_stable)
+        waiting = decide(table, (THREE,), view, limits, 100)
+        assert (names(waiting), waiting.review_at) == (["web-1", "web-2", "web-3"], 5 + SCRIPTED_RECOVERY_S)
+        assert names(decide(table, (THREE,), view, limits, waiting.review_at)) == ["web-2", "web-3", "web-4"]
+
+
+def turns(places, dead, *, seconds=100, limits=LIMITS):
+    """Return the servers of each half second. `dead` has the time from and to which each member's check fails."""
+    table, services = table_of(*map(web, dead)), (ServiceSettings(name="nodes", max_servers=places),)
+    history, memory, answered, before, lines, served = EndpointHistory(), GuardMemory(), set(), {}, {}, {}
+    view = VIEW
+    for now in (step / 2 for step in range(2, 2 * seconds)):
+        health = {("nodes", f"web-{number}"): not begin <= now < end for number, (begin, end) in dead.items()}
+        checks = {key: passes for key, passes in health.items() if key[1] in lines.get("nodes", ())}
+        answered |= {key for key, passes in checks.items() if passes}
+        memory.record_checks({key: None for key, passes in checks.items() if not passes}, now)
+        history = history.after(before, lines, limits.max_hold_s, now, view)
+        known = {"history": history.uses, "answered": set(answered), "down_since": memory.down_since}
+        view = replace(VIEW, served=lines, answering=checks, **known)
+        before, lines = lines, decide(table, services, view, limits, now).lines
+        served[now] = "".join(name.removeprefix("web-") for name in lines["nodes"])
+    return served
+
+
+ALWAYS, NEVER = (0, math.inf), (0, 0)
+
+
+@pytest.mark.parametrize("limits", [LIMITS, PolicySettings(hold_s=0, max_hold_s=0)], ids=["default", "no hold"])
+class TestTurns:
+    def test_short_outage_of_all_members_moves_no_place(self, limits):
+        """So sticky clients stay, and two balancers keep the same servers."""
+        served = turns(2, dict.fromkeys(range(1, 9), (5, 4 + RECOVERY_S)), limits=limits)
+        assert set(served.values()) == {"12"}
+
+    @pytest.mark.parametrize("back_at", (16, 25, 26, 27, 75, 76, 77))
+    def test_former_server_waits_in_the_place_of_a_member_that_never_worked(self, back_at, limits):
+        served = turns(1, {1: (5, back_at), 2: ALWAYS}, limits=limits)
+        assert {each for now, each in served.items() if now > back_at} == {"1"}
+
+    def test_members_that_never_worked_are_seldom_tried_in_a_long_outage(self, limits):
+        served = turns(2, dict.fromkeys(range(1, 7), (5, 90)), limits=limits)
+        assert (list(served.values()).count("34"), served[99]) == (2, "12")
+
+    def test_slow_first_start_is_noticed_soon(self, limits):
+        served = turns(1, {1: (0, 30), 2: ALWAYS}, limits=limits)
+        assert served[32 + OUTAGE_PAUSE_S] == "1"
+
+    def test_former_server_returns_soon_if_its_successor_dies(self, limits):
+        served = turns(1, {1: (5, 17), 2: (18, math.inf)}, limits=limits)
+        assert (served[17], served[19 + RECOVERY_S]) == ("2", "1")
+
+    def test_two_former_servers_do_not_keep_a_healthy_member_out(self, limits):
+        served = turns(1, {1: (5, math.inf), 2: (20, math.inf), 3: NEVER}, limits=limits)
+        assert served[21 + RECOVERY_S] == served[99] == "3"
+
+    def test_dead_members_are_seldom_tried_while_another_server_works(self, limits):
+        served = turns(2, {1: NEVER, 2: (5, math.inf), 3: ALWAYS, 4: (0, 100)}, seconds=200, limits=limits)
+        assert (list(served.values()).count("13"), served[100 + PAUSE_S]) == (3, "14")
 
 
 class TestNeverAnswered:
