@@ -52,8 +52,10 @@ def test_unknown_name_has_its_line_and_its_cause(tmp_path, section, line, rest):
     )
 
 
-def test_name_in_several_defaults_sections_blames_none(tmp_path):
-    text = 2 * "defaults\n    default_backend nosuch\n" + "frontend www\n    bind 127.0.0.1:1\n"
+@pytest.mark.parametrize("second", ["nosuch", '"${UNSET-nosuch}"'])
+def test_name_in_several_defaults_sections_blames_none(tmp_path, second):
+    text = "".join(f"defaults\n    default_backend {name}\n" for name in ("nosuch", second))
+    text += "frontend www\n    bind 127.0.0.1:1\n"
     (path := tmp_path / "haproxy.cfg").write_text(text)
     message = subprocess.run([BINARY, "-c", "-f", path], capture_output=True, text=True, check=False).stderr
     explained = explain(message, str(path), text, Origins({"mine.j2": text}))

@@ -29,10 +29,14 @@ def with_places(message: str, path: str, text: str) -> str:
 
     def placed(found: re.Match[str]) -> str:
         keyword = found["keyword"]
-        lines = [line for line in lines_with(text, keyword) if (keyword, found["name"]) in pairwise(line.words)]
+        with_keyword = list(lines_with(text, keyword))
+        lines = [line for line in with_keyword if (keyword, found["name"]) in pairwise(line.words)]
         own = (line for line in lines if may_be_named(line.section.name, found["proxy"]))
         inherited = [line for line in lines if line.section.keyword == "defaults"]
-        line = next(own, inherited[0] if len(inherited) == 1 else None)  # of several, any may be the proxy's
+        pairs = (pair for line in with_keyword for pair in pairwise(line.words))
+        has_variable = any(word == keyword and "$" in name for word, name in pairs)
+        is_certain = len(inherited) == 1 and not has_variable  # otherwise another line may be the proxy's
+        line = next(own, inherited[0] if is_certain else None)
         return f"[{path}:{line.number}] : {found[0]}" if line else found[0]
 
     return _UNKNOWN_NAME.sub(placed, message, count=MAX_LINES)
