@@ -243,7 +243,7 @@ class TestTurns:
         served = turns(2, dict.fromkeys(range(1, 9), (5, 4 + RECOVERY_S)), limits=limits)
         assert set(served.values()) == {"12"}
 
-    @pytest.mark.parametrize("back_at", (16, 25, 26, 27, 75, 76, 77))
+    @pytest.mark.parametrize("back_at", [16, 25, 26, 27, 75, 76, 77])
     def test_former_server_waits_in_the_place_of_a_member_that_never_worked(self, back_at, limits):
         served = turns(1, {1: (5, back_at), 2: ALWAYS}, limits=limits)
         assert {each for now, each in served.items() if now > back_at} == {"1"}
