@@ -10,7 +10,12 @@ def test_rejection_names_the_first_keys_and_counts_the_rest(tmp_path):
         keys = "".join(f"health_check_address_of_customer_{number} = 1\n" for number in range(20_000))
         replace(file, file.read_text().replace("[proxy]\n", f"[proxy]\n{keys}"))
 
-        error = balancer.daemon.wait_event("config.candidate_rejected")["error"]
+        def mistakes():
+            """On a busy machine, the daemon may first report that reading takes too long."""
+            errors = (each["error"] for each in balancer.daemon.events("config.candidate_rejected"))
+            return [each for each in errors if "not read within" not in each]
+
+        error = balancer.until(mistakes, "the rejection")[0]
 
         assert error.startswith(f"proxy.health_check_address_of_customer_0 ({file}): there is no such key")
         checked = balancer.daemon.command("check")
